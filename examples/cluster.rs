@@ -343,7 +343,7 @@ pub async fn poll<T>(
     }
 }
 
-/// A network 127.a.b.0/24 that nobody has claimed and whose HTTP port is free, and the claim to it.
+/// A network 127.a.b.0/24 that is not claimed and whose HTTP port is free, and the claim to it.
 fn free_network() -> Option<([u8; 3], TcpListener)> {
     // Processes that run at the same time start at different places.
     let first = std::process::id().wrapping_mul(61);

@@ -254,7 +254,7 @@ impl Site<'_> {
         self.all_run()
     }
 
-    /// Fails if an agent has ended that nobody has stopped.
+    /// Fails if an agent has ended that no step has stopped.
     pub fn all_run(&mut self) -> Result<()> {
         for agent in self.servers.iter_mut().chain(&mut self.clients) {
             if let Some(status) = agent.ended() {

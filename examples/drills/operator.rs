@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 /// For a command, and for anything that happens by itself. Some conditions are reported for 75 s after their cause.
-const PATIENCE: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 
 pub struct Operator {
     pub cluster: Cluster,
@@ -61,7 +61,7 @@ impl Operator {
             command.env("CONSUL_HTTP_ADDR", agent.url("")).env("CONSUL_HTTP_TOKEN", &self.folder.root);
         }
         let line = format!("{}$ lictor {}", agent.map_or("", |agent| &agent.name), words.join(" "));
-        let output = timeout(PATIENCE, command.output()).await.map_err(|error| format!("{line}: {error}"))??;
+        let output = timeout(TIMEOUT, command.output()).await.map_err(|error| format!("{line}: {error}"))??;
         let stdout = String::from_utf8(output.stdout)?;
         let text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr)).trim().to_owned();
         self.note(&format!("{line}: {}\n{text}", output.status));
@@ -134,14 +134,14 @@ pub fn edit(files: &Path, change: impl FnOnce(&mut Value)) -> Result<()> {
     Ok(std::fs::write(path, format!("{config:#}"))?)
 }
 
-/// Asks until there is no error, less often as time passes. After `PATIENCE`, returns the last one.
+/// Asks until there is no error, less often as time passes. After `TIMEOUT`, returns the last one.
 pub async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     loop {
         match ask().await {
             Ok(found) => return Ok(found),
-            Err(error) if start.elapsed() > PATIENCE => {
-                return Err(format!("waited {PATIENCE:?} for {what}: {error}").into());
+            Err(error) if start.elapsed() > TIMEOUT => {
+                return Err(format!("waited {TIMEOUT:?} for {what}: {error}").into());
             }
             Err(_) => sleep(Duration::from_millis(100) + start.elapsed().min(Duration::from_secs(20)) / 10).await,
         }
