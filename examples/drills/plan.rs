@@ -107,8 +107,8 @@ impl State {
 fn weight(step: Step) -> usize {
     match step {
         Step::Upgrade => 16,
-        Step::RollBack | Step::Remove | Step::RemoveLost => 3,
-        Step::Add | Step::Finish => 2,
+        Step::Remove | Step::RemoveLost => 3,
+        Step::Add | Step::RollBack | Step::Finish => 2,
         _ => 1,
     }
 }

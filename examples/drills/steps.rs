@@ -87,6 +87,15 @@ impl Site<'_> {
     async fn retire(&self, gone: &[Agent]) -> Result<()> {
         let leader = &self.servers[self.voters().await?];
         for server in gone {
+            // The command has no effect on a member that is still thought to be alive.
+            eventually(&format!("{} to be listed as failed", server.name), async || {
+                if self.operator.alive(leader).await?.contains(&server.name) {
+                    Err("it is alive".into())
+                } else {
+                    Ok(())
+                }
+            })
+            .await?;
             self.operator.run(leader, &["force-leave", &server.name]).await?;
         }
         Ok(())
@@ -151,8 +160,11 @@ impl Site<'_> {
         sleep(Duration::from_secs(8)).await;
         futures_util::future::try_join_all(self.clients.iter().map(|client| self.sees_trouble(client))).await?;
         self.restore(&self.servers[0], &saved).await?;
-        let gone: Vec<Agent> = lost.into_iter().filter(|server| !hosts.contains(&host(server))).collect();
-        self.retire(&gone).await
+        // The backup has the nodes of the old servers, which were never members here.
+        for gone in lost.iter().filter(|server| !hosts.contains(&host(server))) {
+            self.operator.put(&self.servers[0], "/v1/catalog/deregister", &json!({"Node": gone.name})).await?;
+        }
+        Ok(())
     }
 
     /// At other addresses, which one client agent has known all along, and the other learns beside the old ones.
