@@ -12,6 +12,7 @@ use futures_util::future::select_all;
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use lictor_examples::cluster::{Agent, Cluster, Error, Result};
+use serde_json::Value;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -188,6 +189,7 @@ impl Site<'_> {
             })
             .await?;
         }
+        eventually("a catalog of the running agents", async || self.all_are_registered().await).await?;
         self.services_return().await?;
         let asked = self.observer.now();
         let keys = eventually("a consistent read", async || self.keys(&self.clients[0], "consistent").await).await?;
@@ -197,6 +199,19 @@ impl Site<'_> {
             self.has_all_writes(server, asked).await?;
         }
         self.all_run()
+    }
+
+    /// After a rebuild, the nodes of the backup pass for a minute, and can have the names of the new servers.
+    async fn all_are_registered(&self) -> Result<()> {
+        let mut expected = BTreeSet::from([format!("{EXTERNAL} ")]);
+        for agent in self.agents() {
+            expected.insert(format!("{} {}", agent.name, std::fs::read_to_string(agent.dir.join("node-id"))?.trim()));
+        }
+        let nodes = self.operator.get(&self.servers[0], "/v1/catalog/nodes").await?;
+        let node = |node: &Value| Some(format!("{} {}", node["Node"].as_str()?, node["ID"].as_str()?));
+        let found: BTreeSet<String> = nodes.as_array().into_iter().flatten().filter_map(node).collect();
+        let differing: Vec<&String> = found.symmetric_difference(&expected).collect();
+        if differing.is_empty() { Ok(()) } else { Err(format!("missing or left over are {differing:?}").into()) }
     }
 
     /// Waits until the catalog has the service of each client agent, and all of them are served.
@@ -239,15 +254,6 @@ impl Site<'_> {
     }
 
     pub async fn all_is_well(&mut self) -> Result<()> {
-        // The node of a machine that is gone may become a trouble only a minute from now.
-        let names: BTreeSet<&str> = self.agents().map(|agent| agent.name.as_str()).chain([EXTERNAL]).collect();
-        eventually("a catalog without former servers", async || {
-            let nodes = self.operator.get(&self.clients[0], "/v1/catalog/nodes").await?;
-            let nodes: BTreeSet<&str> =
-                nodes.as_array().into_iter().flatten().filter_map(|node| node["Node"].as_str()).collect();
-            if nodes == names { Ok(()) } else { Err(format!("its nodes are {nodes:?}").into()) }
-        })
-        .await?;
         for agent in self.agents() {
             eventually("an empty list of troubles", async || self.operator.run(agent, &["troubles"]).await).await?;
         }
