@@ -141,7 +141,7 @@ impl Site<'_> {
         self.restore(&self.clients[1], &saved).await
     }
 
-    /// docs/networks.md, "Servers that are rebuilt": all servers are lost, and new ones start on these hosts.
+    /// docs/operations.md, "Rebuild a cluster": all servers are lost, and new ones start on these hosts.
     async fn rebuild(&mut self, hosts: &[u8]) -> Result<()> {
         let saved = self.save().await?;
         let lost = (0..self.servers.len()).map(|_| self.lose(0)).collect::<Result<Vec<_>>>()?;
