@@ -120,7 +120,8 @@ impl Database {
 /// The address that a check looks up and names in its output, which is published. Users try the connection strings of other
 /// programs, so everything that could be a credential becomes `***`. A usable address still leads to the same target.
 pub(super) fn without_credentials(address: &str) -> String {
-    let end = match Database::parse(address) {
+    let parsed = Database::parse(address);
+    let end = match &parsed {
         // The check needs the user, and `parse` has refused a password.
         Ok(Some(database)) if database.is_postgres => None,
         Ok(None) if address.starts_with(super::kind::UNIX) => None,
@@ -132,7 +133,7 @@ pub(super) fn without_credentials(address: &str) -> String {
     let start =
         address.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map_or(0, |(scheme, _)| scheme.len() + 3);
     // Without its password, an address that is refused for it must not become a usable one.
-    let hidden = if Database::parse(address) == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
+    let hidden = if parsed == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
     format!("{}{hidden}{}", &address[..start], &address[end..])
 }
 
