@@ -228,6 +228,7 @@ impl Agent {
     }
 
     fn act(&mut self, now: Instant, ticket: Ticket, act: Act, effects: &mut Vec<Effect>) {
+        let done = Effect::Answer { ticket, answer: Answer::Done };
         match act {
             Act::Local(change) => self.owned.change(now, ticket, *change),
             Act::RunCheck(id) => self.owned.run_check(now, ticket, &id),
@@ -253,23 +254,23 @@ impl Agent {
             }
             Act::Rejoin(addresses) => self.join(now, addresses, ticket, JoinKind::Remembered),
             Act::Keys(order) => self.gossip.rekey(now, ticket, order),
-            Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
+            Act::Turn => effects.push(done),
             Act::EndSearch => {
                 self.with_role(Role::end_search);
-                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+                effects.push(done);
             }
             Act::AnnounceConditions(names) => {
                 self.announced = names;
                 self.retag(now);
-                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+                effects.push(done);
             }
             Act::Protect(services) => {
                 self.owned.protect(&services);
-                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+                effects.push(done);
             }
             Act::Resync => {
                 self.owned.resync(now);
-                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+                effects.push(done);
             }
             Act::TransferLeadership(to) => match &mut self.role {
                 Some(role) => role.transfer_leadership(ticket, to, now, effects),
@@ -289,14 +290,11 @@ impl Agent {
                     effects.push(Effect::Answer { ticket, answer: Answer::Recovery(role.prospect()) })
                 }
                 (None, _) => {
-                    let answer = Answer::Recovery(Err(CannotRecover::NoServer));
-                    effects.push(Effect::Answer { ticket, answer });
+                    effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Err(CannotRecover::NoServer)) })
                 }
             },
             // The host reads the files and sends `Event::Configure` instead.
-            Act::Reload { .. } | Act::SetToken { .. } => {
-                effects.push(Effect::Answer { ticket, answer: Answer::Done });
-            }
+            Act::Reload { .. } | Act::SetToken { .. } => effects.push(done),
             // The host resolves names and sends `Event::Join` instead.
             Act::Join(_) | Act::JoinConfigured(_) | Act::JoinWan { .. } => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })

@@ -72,7 +72,7 @@ impl ClusterHistory {
         self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
     }
 
-    /// A changed `retry_join` says where the operator wants the agent, whoever had those addresses before.
+    /// A changed `retry_join` says where the operator wants the agent, also if its servers have had those addresses.
     pub(crate) fn set_retry_join(&mut self, names: &[String]) {
         self.configured = crc32c::crc32c(names.join("\n").as_bytes());
         if self.is_retry_join_new() {

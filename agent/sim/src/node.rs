@@ -168,6 +168,30 @@ impl Node {
         opened.map_err(|error| error.to_string())
     }
 
+    fn gossip(
+        &mut self,
+        facts: &Facts,
+        role: Option<&Role>,
+        seed: [u8; 12],
+        rng: Rng,
+        now: Instant,
+    ) -> Result<Gossip, String> {
+        let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
+        let tags = agent::own_tags(facts, role);
+        let config = GossipConfig {
+            reconnect_timeout: self.reconnect_timeout,
+            ..GossipConfig::lan(&facts.config.datacenter, seed)
+        };
+        let mut gossip =
+            Gossip::new(config, me, facts.node_name.clone(), tags, rng, now).map_err(|error| error.to_string())?;
+        if self.peers.is_empty() {
+            self.history = ClusterHistory::default();
+        }
+        let lineage = self.lineage.filter(|_| !self.peers.is_empty());
+        gossip.remember(now, lineage, self.peers.clone(), self.history.clone());
+        Ok(gossip)
+    }
+
     /// Assembles a process, in the order of `runtime/src/assemble.rs`.
     pub(super) fn start(
         &mut self,
@@ -201,19 +225,7 @@ impl Node {
             Owned::start(self.owned_settings(self.catalog_node(), &facts.config, at_zero), records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
-        let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
-        let tags = agent::own_tags(&facts, role.as_ref());
-        let config = GossipConfig {
-            reconnect_timeout: self.reconnect_timeout,
-            ..GossipConfig::lan(&facts.config.datacenter, seed)
-        };
-        let mut gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
-            .map_err(|error| error.to_string())?;
-        if self.peers.is_empty() {
-            self.history = ClusterHistory::default();
-        }
-        let lineage = self.lineage.filter(|_| !self.peers.is_empty());
-        gossip.remember(now, lineage, self.peers.clone(), self.history.clone());
+        let gossip = self.gossip(&facts, role.as_ref(), seed, rng.split(), now)?;
         let hello = Hello {
             version: VERSION,
             datacenter: facts.config.datacenter.clone(),

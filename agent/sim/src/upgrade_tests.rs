@@ -44,7 +44,7 @@ fn wait(world: &mut World, span: u64) {
 fn request(world: &mut World, method: Method, order: &str) -> Result<Value, String> {
     let target = format!("/v1/operator/upgrade{order}");
     let reply = world.answer(CLIENT, method, &target, "", 20 * SECOND).expect("a response");
-    serde_json::from_slice(&reply.body).map_err(|_| String::from_utf8_lossy(&reply.body).into_owned())
+    serde_json::from_slice(&reply.body).map_err(|_no_json| String::from_utf8_lossy(&reply.body).into_owned())
 }
 
 fn level(world: &mut World) -> Value {
@@ -110,6 +110,9 @@ fn a_server_of_the_previous_release_keeps_the_level_also_while_it_is_down() {
         let refusal = request(&mut world, Method::Put, "/finish").unwrap_err();
         assert!(refusal.contains(&world.nodes[2].name), "{refusal}");
         assert_eq!(level(&mut world), PREVIOUS);
+        world.crash(1, true);
+        world.run(30 * SECOND);
+        assert_eq!(request(&mut world, Method::Get, "?stale").unwrap()["FeatureLevel"], PREVIOUS);
     });
 }
 

@@ -36,7 +36,7 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
             &["effect"],
             &["archive"],
             &["view"],
-            &["conditions", "order", "report", "unserved"],
+            &["conditions", "order", "report", "unserved", "upgrade"],
         ],
     ),
 ];

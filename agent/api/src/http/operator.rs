@@ -108,6 +108,7 @@ pub(super) fn upgrade(context: &Context<'_>, call: &Call, order: UpgradeOrder) -
     let mut servers = context.local.members.iter().filter(|member| member.is_live()).filter_map(ServerTags::of);
     let leader = context.view.leader.as_ref().and_then(|leader| servers.find(|server| server.rpc == leader.rpc));
     match leader {
+        _ if order == UpgradeOrder::Status && call.params.has("stale") => Ok(Plan::Act(Act::Upgrade(order))),
         _ if context.view.leading => Ok(Plan::Act(Act::Upgrade(order))),
         Some(leader) if leader.level < SUCCESSOR_LEVEL && order == UpgradeOrder::Finish => {
             Err(Reply::text(500, format!("the leader at {} runs an earlier release: upgrade it first", leader.rpc)))

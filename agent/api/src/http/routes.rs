@@ -3,6 +3,7 @@
 mod entries;
 mod find;
 mod responses;
+mod upgrade;
 
 pub use find::{Found, body, find, plan};
 
@@ -31,7 +32,6 @@ use crate::call::{Method, Plan};
 use entries::{change, change_key, delete, get, put};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::{Prospect, Reloaded};
-use lictor_core::upgrade::{UpgradeOrder, UpgradeStatus};
 use responses::{
     ABSENT, DRAIN_CONFLICT, DRAIN_FAILED, NONE, NOT_A_DRAIN, NOT_REKEYED, OFF, SENSELESS, STALE_SEQUENCER, TRUE, TTL,
     UNDONE, UNRUNNABLE, UNSET, UNWELL, UNWELL_SEVERAL,
@@ -471,20 +471,9 @@ pub static ROUTES: &[Route] = &[
         &[p::ANYONE, p::GLOBAL],
         one::<Told<usage::Report<'_>>>(),
     ),
-    get("/v1/operator/upgrade", Read(R::Operator), Catalog, |context, call, _| {
-        operator::upgrade(context, call, UpgradeOrder::Status)
-    })
-    .says("The feature level, and which releases can still run", &[p::HERE], one::<UpgradeStatus>()),
-    change(Method::Put, "/v1/operator/upgrade/hold", Write(R::Operator), Body::None, |context, call, _| {
-        operator::upgrade(context, call, UpgradeOrder::Hold)
-    })
-    .says("Keeps the feature level until the upgrade is finished by hand", &[p::HERE], one::<UpgradeStatus>())
-    .or(&[words(500, "A server has not confirmed it.")]),
-    change(Method::Put, "/v1/operator/upgrade/finish", Write(R::Operator), Body::None, |context, call, _| {
-        operator::upgrade(context, call, UpgradeOrder::Finish)
-    })
-    .says("Raises the feature level now, which ends the way back", &[p::HERE], one::<UpgradeStatus>())
-    .or(&[words(500, "A server is not upgraded.")]),
+    upgrade::STATUS,
+    upgrade::HOLD,
+    upgrade::FINISH,
     get("/v1/operator/raft/recover", Read(R::Operator), Agent, operator::recover)
         .says(
             "What recovering from the loss of most servers would do here; an addition to Consul's API",

@@ -10,7 +10,8 @@ use reqwest::Method;
 use std::time::Duration;
 
 const PATH: &str = "/v1/operator/upgrade";
-const EARLIER_RELEASE: &str = "An agent of an earlier release has responded; name an upgraded server with -http-addr";
+const EARLIER_RELEASE: &str =
+    "The agent or one of its servers runs an earlier release; name an upgraded server with -http-addr";
 
 pub(crate) fn status_arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
@@ -60,7 +61,7 @@ fn request(
 
 fn show(status: &UpgradeStatus, bold: bool) -> String {
     let rollback = match status.earlier_releases.join(", ") {
-        releases if releases.is_empty() => "no earlier release can run".to_owned(),
+        releases if releases.is_empty() => "no earlier release supports this level".to_owned(),
         releases => format!("servers can still run {releases}"),
     };
     let row = |server: &ServerLevel| {
@@ -79,7 +80,7 @@ fn show(status: &UpgradeStatus, bold: bool) -> String {
 fn progress(status: &UpgradeStatus) -> String {
     let next = status.supported_level;
     match status.rises_in_seconds {
-        _ if status.feature_level >= next => "finished, so there is nothing to hold".to_owned(),
+        _ if status.feature_level >= next => "finished".to_owned(),
         _ if status.held => format!("held; `lictor operator upgrade finish` raises the level to {next}"),
         Some(seconds) => format!(
             "the level rises to {next} in {}, or by `lictor operator upgrade finish`",

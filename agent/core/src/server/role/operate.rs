@@ -78,11 +78,12 @@ impl Role {
     }
 
     pub(crate) fn upgrade(&mut self, ticket: Ticket, order: UpgradeOrder, now: Instant, effects: &mut Vec<Effect>) {
-        let Some(replica) = self.replica.as_ref().filter(|replica| replica.serves()) else {
+        let Some(replica) = self.replica.as_ref() else {
             return effects.push(super::no_leader(ticket));
         };
         match order {
             UpgradeOrder::Status => effects.push(Effect::Answer { ticket, answer: self.upgrade_answer(now) }),
+            UpgradeOrder::Hold if !replica.serves() => effects.push(super::no_leader(ticket)),
             UpgradeOrder::Hold => {
                 self.begin_hold();
                 self.order(ticket, Want::Hold, None, now, effects);
