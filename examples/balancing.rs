@@ -74,7 +74,8 @@ impl Proxy {
     }
 
     async fn haproxy(cluster: &Cluster, threads: u8) -> Result<Self> {
-        let (ip, path) = (cluster.ip(50 + threads), cluster.dir.join("haproxy.cfg"));
+        let ip = cluster.ip(50 + threads);
+        let path = cluster.dir.join("haproxy.cfg");
         let servers: String = (11..=13).map(|host| format!(" server s{host} {}:8080\n", cluster.ip(host))).collect();
         let config = format!(
             "global\n nbthread {threads}\n maxconn 1000\n\

@@ -142,12 +142,14 @@ impl Cluster {
 
     /// The same, not started yet.
     pub fn describe(&self, wrapper: &[String], host: u8, name: &str, args: &[String]) -> Agent {
-        let (ip, dir) = (self.ip(host), self.dir.join(name));
+        let ip = self.ip(host);
+        let dir = self.dir.join(name);
         let mut all = vec!["agent".to_owned(), format!("-node={name}"), format!("-bind={ip}"), format!("-client={ip}")];
         all.push(format!("-data-dir={}", dir.display()));
         all.extend(self.consensus.iter().map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend_from_slice(args);
-        let (program, wrapper) = (self.program.clone(), wrapper.to_vec());
+        let program = self.program.clone();
+        let wrapper = wrapper.to_vec();
         Agent { ip, name: name.to_owned(), dir, program, wrapper, args: all, child: None }
     }
 

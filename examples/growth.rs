@@ -123,7 +123,8 @@ impl Bench {
     /// Prints the CPU time of both agents for a change and a write of an unrelated key, and how long that key's watcher
     /// waits. A second series, with `seen` after each change, shows how long changes take to arrive.
     async fn measure(&self, what: &str, mut seen: impl AsyncFnMut() -> Result<()>) -> Result<()> {
-        let (http, lock) = (&self.cluster.http, self.server.url("/v1/kv/lock"));
+        let http = &self.cluster.http;
+        let lock = self.server.url("/v1/kv/lock");
         let mut delays = Vec::new();
         for number in 0..self.changes {
             let begun = Instant::now();
@@ -151,7 +152,8 @@ impl Bench {
 
     /// Measures while a blocking query at the client agent follows this path.
     async fn watched(&self, path: &str, gzip: bool) -> Result<()> {
-        let (http, url) = (self.cluster.http.clone(), self.client.url(&format!("/v1/{path}")));
+        let http = self.cluster.http.clone();
+        let url = self.client.url(&format!("/v1/{path}"));
         let (sender, mut index) = watch::channel(read(http.clone(), url.clone(), 0, gzip).await?);
         let watcher = tokio::spawn(async move {
             loop {

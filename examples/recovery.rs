@@ -90,7 +90,9 @@ async fn write(cluster: &Cluster, server: &Agent, keys: u64, value: usize) -> Re
     let next = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..WRITERS)
         .map(|_| {
-            let (next, http, url) = (Arc::clone(&next), cluster.http.clone(), server.url("/v1/kv/row/"));
+            let next = Arc::clone(&next);
+            let http = cluster.http.clone();
+            let url = server.url("/v1/kv/row/");
             tokio::spawn(async move {
                 loop {
                     let key = next.fetch_add(1, Ordering::Relaxed);

@@ -60,7 +60,8 @@ impl Observer {
             cached: Default::default(),
             written: Cell::default(),
         };
-        let (addresses, http) = ([web, api, cluster.ip(240)], cluster.http.clone());
+        let addresses = [web, api, cluster.ip(240)];
+        let http = cluster.http.clone();
         Self { clients: [web, api].map(client), ledger: RefCell::default(), addresses, http, answers: Cell::new(0) }
     }
 

@@ -47,7 +47,8 @@ impl Operator {
     /// Appends to the log, with the time of day as the agents write it.
     pub fn note(&self, text: &str) {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let (seconds, millis) = (now.as_secs(), now.subsec_millis());
+        let seconds = now.as_secs();
+        let millis = now.subsec_millis();
         let time = format!("{:02}:{:02}:{:02}.{millis:03}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
         // A drill does not depend on its log.
         let _ = writeln!(&self.log, "{time} {text}");
@@ -95,7 +96,8 @@ impl Operator {
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<Value> {
         let response = request.bearer_auth(&self.folder.root).send().await?;
-        let (url, status) = (response.url().clone(), response.status());
+        let url = response.url().clone();
+        let status = response.status();
         if !status.is_success() {
             return Err(format!("{url}: {status}: {}", response.text().await?).into());
         }

@@ -54,7 +54,8 @@ impl<'a> Site<'a> {
         }
         self.voters().await?;
         for (number, host) in CLIENT_HOSTS.into_iter().enumerate() {
-            let (name, service) = (format!("client{host}"), SERVICES[number]);
+            let name = format!("client{host}");
+            let service = SERVICES[number];
             let files = invite(&self.operator.cluster, &name)?;
             let token = self.service_token(service).await?;
             edit(&files, |config| config["service"] = json!({"name": service, "port": 80, "token": token}))?;

@@ -288,7 +288,8 @@ impl Site<'_> {
     /// docs/tls.md, "Replace the CA".
     async fn replace_ca(&self) -> Result<()> {
         let [ca, key] = ["consul-agent-ca.pem", "consul-agent-ca-key.pem"];
-        let (here, operator) = (&self.operator.cluster.dir, self.operator.folder.path.join("operator"));
+        let here = &self.operator.cluster.dir;
+        let operator = self.operator.folder.path.join("operator");
         self.operator.run_alone(&["tls", "ca", "create"]).await?;
         fs::write(operator.join(ca), [fs::read(operator.join(ca))?, fs::read(here.join(ca))?].concat())?;
         self.renew_certificates().await?;

@@ -20,7 +20,8 @@ pub(crate) fn of<H: Host>(host: &H, node: Option<&str>) -> ServerStatus {
 
 /// The names of the servers that gossip lists as failed, and of the voters that it does not know.
 pub(crate) fn failed_servers<H: Host>(host: &H) -> Vec<String> {
-    let (local, view) = (host.local(), host.view());
+    let local = host.local();
+    let view = host.view();
     let failed = local.members.iter().filter(|member| member.status == MemberStatus::Dead && member.is_server());
     let voters = view.servers.iter().filter(|server| server.voter);
     let unknown = voters.filter(|voter| local.members.iter().all(|member| member.id != voter.id));
