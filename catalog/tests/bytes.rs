@@ -24,7 +24,6 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Every table has a row, and a few fields beside the plain ones are set.
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn sample() -> Vec<Entry> {
     let register = Register {
         node: Node {

@@ -325,7 +325,6 @@ fn instances_come_by_node_and_id_with_node_checks_first() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn the_authorizer_is_asked_for_each_row() {
     let may = |resource, name: &str| Rule::exact(resource, name, Level::Read);
     let open = Rule { prefix: true, ..may(Resource::Key, "open/") };

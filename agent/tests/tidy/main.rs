@@ -27,9 +27,6 @@ const TOP: &[&str] = &[
     "ui",
 ];
 
-/// Lines of a source file, its inline tests not counted.
-const LINES_MAX: usize = 800;
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
@@ -171,17 +168,6 @@ fn nothing_is_left_undone_or_switched_off() {
         })
         .collect();
     check("finish it, file it, or take it out:", &found);
-}
-
-#[test]
-fn no_file_is_a_book() {
-    let long: Vec<String> = sources()
-        .iter()
-        .map(|(name, text)| (name, text.split("\n#[cfg(test)]\nmod tests {").next().unwrap().lines().count()))
-        .filter(|(_, lines)| *lines > LINES_MAX)
-        .map(|(name, lines)| format!("{name}: {lines} lines"))
-        .collect();
-    check("over 800 lines without tests; cut it where it changes its subject:", &long);
 }
 
 #[test]

@@ -495,7 +495,6 @@ impl Naive {
         Rows::PreparedQueries(self.prepared.values().filter(|query| wanted(query)).cloned().map(Arc::new).collect())
     }
 
-    #[expect(clippy::too_many_lines, reason = "an arm for each query")]
     pub(crate) fn run(&self, query: &Query) -> Rows {
         match query {
             Query::Nodes { meta } => {

@@ -546,7 +546,6 @@ fn the_agent_is_told_what_to_do() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn mistakes_are_answered_in_consuls_words() {
     let world = &mut World::small();
     let long = "x".repeat(65);

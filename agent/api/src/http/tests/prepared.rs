@@ -155,7 +155,6 @@ fn templates_are_filled_in_from_the_name() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn what_makes_no_query_is_refused_in_consuls_words() {
     let world = &mut World::small();
     world.ask("POST /v1/query\n{\"Name\":\"taken\",\"Service\":{\"Service\":\"web\"}}");

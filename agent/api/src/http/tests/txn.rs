@@ -195,7 +195,6 @@ fn what_only_looks_is_a_read() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn what_makes_no_sense_is_refused() {
     let world = &mut World::small();
     for (body, expected) in [
