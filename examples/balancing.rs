@@ -98,8 +98,8 @@ impl Proxy {
 }
 
 async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize, threads: u8) -> Result<()> {
-    let (sidecar, haproxy) =
-        (Proxy::sidecar(cluster, agent, "web", 40 + threads, threads).await?, Proxy::haproxy(cluster, threads).await?);
+    let sidecar = Proxy::sidecar(cluster, agent, "web", 40 + threads, threads).await?;
+    let haproxy = Proxy::haproxy(cluster, threads).await?;
     for (name, port) in [("TCP", TCP_PORT), ("HTTP", HTTP_PORT)] {
         let mut runs = Vec::new();
         for _ in 0..pairs {
@@ -113,7 +113,8 @@ async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize, threads: u8) -> R
             median(runs.iter().map(|(_, theirs)| theirs.1)),
             median(runs.iter().map(|(ours, theirs)| 100.0 * ours.0 / theirs.0)),
         );
-        let (rate, mut tails) = (median(runs.iter().map(|(_, theirs)| theirs.0)) / 2.0, Vec::new());
+        let rate = median(runs.iter().map(|(_, theirs)| theirs.0)) / 2.0;
+        let mut tails = Vec::new();
         for _ in 0..pairs {
             tails.push([p99(sidecar.address(port), rate).await?, p99(haproxy.address(port), rate).await?]);
         }
@@ -127,10 +128,12 @@ async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize, threads: u8) -> R
 #[expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 async fn p99(address: SocketAddr, rate: f64) -> Result<f64> {
     const CONNECTIONS: u32 = 64;
-    let (gap, start) = (Duration::from_secs_f64(1.0 / rate), Instant::now() + Duration::from_millis(100));
+    let gap = Duration::from_secs_f64(1.0 / rate);
+    let start = Instant::now() + Duration::from_millis(100);
     let mut clients = tokio::task::JoinSet::new();
     for number in 0..CONNECTIONS {
-        let (mut stream, mut times) = (exchange(address).await?, Vec::new());
+        let mut stream = exchange(address).await?;
+        let mut times = Vec::new();
         clients.spawn(async move {
             for turn in (number..rate as u32).step_by(CONNECTIONS as usize) {
                 tokio::time::sleep_until(start + gap * turn).await;
@@ -149,7 +152,8 @@ async fn p99(address: SocketAddr, rate: f64) -> Result<f64> {
 async fn memory(cluster: &Cluster, agent: &Agent, port: u16, count: u64) -> Result<()> {
     let (name, host) = if port == TCP_PORT { ("TCP", 4) } else { ("HTTP", 5) };
     let sidecar = Proxy::sidecar(cluster, agent, "web", host, 1).await?;
-    let (idle, mut connections) = (sidecar.process.resident_mib()?, Vec::new());
+    let idle = sidecar.process.resident_mib()?;
+    let mut connections = Vec::new();
     for _ in 0..count {
         connections.push(exchange(sidecar.address(port)).await?);
     }
@@ -166,7 +170,8 @@ async fn slow_share(cluster: &Cluster, agent: &Agent) -> Result<()> {
     }
     let sidecar = Proxy::sidecar(cluster, agent, "mixed", 6, 1).await?;
     let url = format!("http://{}/", sidecar.address(HTTP_PORT));
-    let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_millis(1)), tokio::task::JoinSet::new());
+    let mut ticks = tokio::time::interval(Duration::from_millis(1));
+    let mut requests = tokio::task::JoinSet::new();
     for _ in 0..REQUESTS {
         ticks.tick().await;
         let response = cluster.http.get(&url).send();

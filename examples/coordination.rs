@@ -107,7 +107,8 @@ async fn main() -> Result<()> {
     let number = |at: usize, otherwise: u64| -> Result<Duration> {
         Ok(Duration::from_secs(args.get(at).map_or(Ok(otherwise), |text| text.parse())?))
     };
-    let (time, period) = (number(0, 60)?, number(1, 10)?.max(AWAY * 2));
+    let time = number(0, 60)?;
+    let period = number(1, 10)?.max(AWAY * 2);
     tokio::select! {
         shown = show(time, period) => shown,
         // Returns normally, so that the agents are stopped too.
@@ -138,7 +139,8 @@ async fn show(time: Duration, period: Duration) -> Result<()> {
         }
     }
     let begun = Instant::now();
-    let (killed, over) = (Notify::new(), AtomicBool::new(false));
+    let killed = Notify::new();
+    let over = AtomicBool::new(false);
     let handover = async {
         let mut handover = Handover::begin(&clients).await?;
         killed.notified().await;

@@ -113,7 +113,8 @@ impl SecureCluster {
     async fn failover(&self, near: &Agent, far: &Agent) -> Result<()> {
         let local_requests = serve((self.cluster.ip(21), 8080).into(), Duration::ZERO).await?;
         serve((self.cluster.ip(22), 8080).into(), Duration::ZERO).await?;
-        let (mut local, _remote) = (self.relay(21, 8080, Duration::ZERO).await?, self.relay(22, 8080, ONE_WAY).await?);
+        let mut local = self.relay(21, 8080, Duration::ZERO).await?;
+        let _remote = self.relay(22, 8080, ONE_WAY).await?;
         for (agent, host) in [(near, 21), (far, 22)] {
             let address = self.cluster.ip(host + FAR);
             let check = json!({"TCP": format!("{address}:8080"), "Interval": "10s"});
@@ -153,7 +154,8 @@ impl SecureCluster {
 /// Sends requests until 4 s after `death`. Returns how many failed, and the time from `death` to the first response of
 /// the last unbroken series.
 async fn load(http: reqwest::Client, entrance: SocketAddr, death: Instant) -> (usize, Duration) {
-    let (mut failed, mut resumed) = (0, None);
+    let mut failed = 0;
+    let mut resumed = None;
     while death.elapsed() < Duration::from_secs(4) {
         // Until then the dead instance may have responded.
         let is_late = death.elapsed() > Duration::from_millis(10);

@@ -145,6 +145,8 @@ fn answers(ip: Ipv4Addr, service: &str) -> Result<bool> {
 
 fn print(what: &str, mut times: Vec<Duration>) {
     times.sort();
-    let (least, most, median) = (times[0], times[times.len() - 1], times[times.len() / 2]);
+    let least = times[0];
+    let most = times[times.len() - 1];
+    let median = times[times.len() / 2];
     println!("{what:<58} median {median:>10.1?}  min {least:>10.1?}  max {most:>10.1?}  ({} runs)", times.len());
 }

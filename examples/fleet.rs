@@ -44,7 +44,8 @@ async fn main() -> Result<()> {
     all.one_writer(leader).await?;
 
     let networks = (0..count.div_ceil(HOSTS.into())).map(|_| Cluster::new()).collect::<Result<Vec<_>>>()?;
-    let (mut clients, start) = (Vec::new(), Instant::now());
+    let mut clients = Vec::new();
+    let start = Instant::now();
     let hosts = networks.iter().flat_map(|network| (1..=HOSTS).map(move |host| (network, host)));
     for batch in Vec::from_iter(hosts.take(count)).chunks(BATCH) {
         clients.extend(all.clients(batch, clients.len()).await?);
@@ -64,7 +65,8 @@ fn cpu_ms(agents: &[Agent]) -> Result<f64> {
 async fn settle(clients: &[Agent]) -> Result<()> {
     let cores = std::thread::available_parallelism()?.get() as f64;
     for _ in 0..40 {
-        let (before, start) = (cpu_ms(clients)?, Instant::now());
+        let before = cpu_ms(clients)?;
+        let start = Instant::now();
         sleep(SPAN / 5).await;
         if cpu_ms(clients)? - before < 0.6 * cores * start.elapsed().as_secs_f64() * 1e3 {
             return Ok(());
@@ -78,7 +80,8 @@ async fn at_rest(servers: &[Agent], clients: &[Agent]) -> Result<()> {
     sleep(SPAN).await;
     let before = counters()?;
     sleep(4 * SPAN).await;
-    let (after, count) = (counters()?, clients.len() as f64);
+    let after = counters()?;
+    let count = clients.len() as f64;
     let rate = |counter: usize| (after[counter] - before[counter]) / (4 * SPAN).as_secs_f64();
     println!("at rest, CPU of the servers: {:.0} ms/s", rate(0));
     println!("at rest, CPU of a client agent: {:.1} ms/s", rate(1) / count);
@@ -155,7 +158,8 @@ impl SecureCluster {
         let target = SocketAddr::from((agent.ip, 9080));
         traffic::serve(target, Duration::ZERO).await?;
         let https = format!("https://{}:8501/v1/status/leader", server.ip);
-        let (http, reuse) = (format!("http://{target}/"), json!({"Connection": ["keep-alive"]}));
+        let http = format!("http://{target}/");
+        let reuse = json!({"Connection": ["keep-alive"]});
         for (kind, mut check) in [
             ("TCP", json!({"TCP": target.to_string()})),
             ("HTTP", json!({"HTTP": http})),
@@ -163,7 +167,8 @@ impl SecureCluster {
             ("keep-alive HTTP", json!({"HTTP": http, "Header": reuse})),
             ("keep-alive HTTPS", json!({"HTTP": https, "Header": reuse})),
         ] {
-            (check["TLSSkipVerify"], check["Interval"]) = (json!(true), json!("1s"));
+            check["TLSSkipVerify"] = json!(true);
+            check["Interval"] = json!("1s");
             for number in 0..CHECKS {
                 self.register(agent, &format!("checked{number}"), &check).await?;
             }

@@ -59,14 +59,16 @@ async fn main() -> Result<()> {
 }
 
 fn check(node: usize, instance: usize, status: &str) -> Value {
-    let (id, service) = (format!("c{instance}"), format!("i{instance}"));
+    let id = format!("c{instance}");
+    let service = format!("i{instance}");
     let check =
         json!({"Node": format!("m{node}"), "CheckID": id, "Name": "alive", "ServiceID": service, "Status": status});
     json!({"Check": {"Verb": "set", "Check": check}})
 }
 
 fn node(node: usize) -> Vec<Value> {
-    let (name, address) = (format!("m{node}"), format!("127.1.{}.{}", node / 250, node % 250 + 1));
+    let name = format!("m{node}");
+    let address = format!("127.1.{}.{}", node / 250, node % 250 + 1);
     let mut operations = vec![json!({"Node": {"Verb": "set", "Node": {"Node": name, "Address": address}}})];
     for instance in 0..10 {
         let service = if instance == 0 { "everywhere".to_owned() } else { format!("s{}-{instance}", node / 9) };
@@ -106,7 +108,8 @@ impl Bench {
     async fn full_reads(&self) -> Result<()> {
         let agents = [&self.server, &self.client];
         let before = [self.server.memory_kib("VmRSS")?, self.client.memory_kib("VmRSS")?];
-        let (begun, mut reads) = (Instant::now(), JoinSet::new());
+        let begun = Instant::now();
+        let mut reads = JoinSet::new();
         for number in 0..20 {
             let url = self.client.url(&format!("/v1/health/state/any?filter=Node!=x{number}"));
             reads.spawn(read(self.cluster.http.clone(), url, 0, false));
@@ -132,7 +135,8 @@ impl Bench {
             seen().await?;
             delays.push(begun.elapsed());
         }
-        let (before, mut wake_ups) = (self.cpu()?, Vec::new());
+        let before = self.cpu()?;
+        let mut wake_ups = Vec::new();
         for number in 0..self.changes {
             let index = read(http.clone(), lock.clone(), 0, false).await?;
             let watcher = tokio::spawn(read(http.clone(), lock.clone(), index, false));
@@ -145,7 +149,8 @@ impl Bench {
         }
         let cpu = self.cpu()?.saturating_sub(before) / self.changes;
         wake_ups.sort();
-        let (p90, delay) = (wake_ups[wake_ups.len() * 9 / 10], delays.into_iter().max().unwrap_or_default());
+        let p90 = wake_ups[wake_ups.len() * 9 / 10];
+        let delay = delays.into_iter().max().unwrap_or_default();
         println!("{what:<50} {cpu:>12.1?} {p90:>22.1?} {delay:>16.1?}");
         Ok(())
     }

@@ -39,7 +39,8 @@ fn print(agents: usize, measurement: Measurement) {
 fn run() -> Result<(), String> {
     let named = |name: String| Algorithm::named(&name).ok_or("LICTOR_CONSENSUS is raft or paxos");
     let algorithm = std::env::var("LICTOR_CONSENSUS").map_or(Ok(Algorithm::Raft), named)?;
-    let (mut agents, mut seed) = (1000, 1);
+    let mut agents = 1000;
+    let mut seed = 1;
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match (word.as_str(), words.next().and_then(|value| value.parse::<u32>().ok())) {

@@ -136,7 +136,8 @@ impl Session {
         let made = agent.write("/v1/session/create", wanted.to_string()).await?.error_for_status()?;
         let made: Value = made.json().await?;
         let id = made["ID"].as_str().ok_or("no session")?.to_owned();
-        let (renewer, path) = (agent.clone(), format!("/v1/session/renew/{id}"));
+        let renewer = agent.clone();
+        let path = format!("/v1/session/renew/{id}");
         let renewal = tokio::spawn(async move {
             loop {
                 tokio::time::sleep(ttl / 3).await;

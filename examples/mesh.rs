@@ -55,7 +55,8 @@ struct Route {
 impl Route {
     /// `command` is that of `lictor connect`. It uses the hosts `host` and `host + 1`.
     async fn start(cluster: &Cluster, agent: &Agent, command: &str, protocol: &str, host: u8) -> Result<Self> {
-        let (client, server) = (format!("client{host}"), format!("server{host}"));
+        let client = format!("client{host}");
+        let server = format!("server{host}");
         let source = match protocol {
             "tcp" => json!({"Name": client, "Action": "allow"}),
             _ => json!({"Name": client, "Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]}),

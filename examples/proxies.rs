@@ -78,7 +78,8 @@ async fn main() -> Result<()> {
         let id = format!("proxy{number}");
         let service = proxy(&id, &format!("service{number}"), &upstreams);
         cluster.put(&server, "/v1/agent/service/register", service.to_string()).await?;
-        let (ip, sender) = (server.ip, sender.clone());
+        let ip = server.ip;
+        let sender = sender.clone();
         tokio::spawn(async move {
             stream(ip, id, sender).await.inspect_err(|error| println!("a stream has ended: {error}")).ok()
         });
@@ -139,7 +140,8 @@ async fn stream(agent: Ipv4Addr, id: String, responses: mpsc::Sender<Response>) 
     };
     send(Request { node: Some(Node { id }), type_url: CLUSTERS.to_owned(), ..Request::default() })?;
     send(Request { type_url: LISTENERS.to_owned(), ..Request::default() })?;
-    let (mut body, mut buffer) = (response.await?.into_body(), BytesMut::new());
+    let mut body = response.await?.into_body();
+    let mut buffer = BytesMut::new();
     while let Some(data) = body.data().await.transpose()? {
         body.flow_control().release_capacity(data.len())?;
         buffer.extend_from_slice(&data);

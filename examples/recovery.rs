@@ -33,7 +33,8 @@ async fn main() -> Result<()> {
     let number = |at: usize, otherwise: u64| -> Result<u64> {
         Ok(std::env::args().nth(at).map_or(Ok(otherwise), |text| text.parse())?)
     };
-    let (entries, keys) = (number(1, 100_000)?, number(2, 1_000_000)?);
+    let entries = number(1, 100_000)?;
+    let keys = number(2, 1_000_000)?;
     if entries > 0 {
         // Few and small enough that the log is not compacted.
         measure(entries, LOG_VALUE, 0).await?;

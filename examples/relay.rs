@@ -37,7 +37,8 @@ async fn streams(listener: TcpListener, to: SocketAddr, delay: Duration) -> io::
             let server = TcpStream::connect(to).await?;
             client.set_nodelay(true)?;
             server.set_nodelay(true)?;
-            let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
+            let (from_client, to_client) = client.into_split();
+            let (from_server, to_server) = server.into_split();
             tokio::try_join!(copy(from_client, to_server, delay), copy(from_server, to_client, delay))
         });
     }
@@ -67,7 +68,8 @@ async fn packets(socket: Arc<UdpSocket>, to: SocketAddr, delay: Duration) -> io:
     let mut buffer = vec![0; 65_536];
     loop {
         let length = socket.recv(&mut buffer).await?;
-        let (socket, packet) = (Arc::clone(&socket), buffer[..length].to_vec());
+        let socket = Arc::clone(&socket);
+        let packet = buffer[..length].to_vec();
         tokio::spawn(async move {
             sleep(delay).await;
             socket.send_to(&packet, to).await

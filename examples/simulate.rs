@@ -176,7 +176,9 @@ fn speed(algorithm: Algorithm) {
         world.call(node, Method::Put, "/v1/agent/service/register", &body);
     }
     world.run(20 * SECOND);
-    let (begun, from, events) = (Instant::now(), world.now, world.trace.events);
+    let begun = Instant::now();
+    let from = world.now;
+    let events = world.trace.events;
     let mut number: usize = 0;
     while world.now < from + SPAN {
         let node = number % 23;

@@ -16,7 +16,8 @@ const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 2026 00:00:00 GMT
 
 /// Starts a server, and returns its count of requests. A request must arrive in one read.
 pub(crate) async fn serve(address: SocketAddr, delay: Duration) -> Result<Arc<AtomicU64>> {
-    let (listener, requests) = (TcpListener::bind(address).await?, Arc::new(AtomicU64::new(0)));
+    let listener = TcpListener::bind(address).await?;
+    let requests = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&requests);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -64,7 +65,8 @@ impl Process {
 /// Requests a second, and the microseconds of CPU that these processes use for each.
 pub(crate) async fn measure(address: SocketAddr, proxies: &[&Process]) -> Result<(f64, f64)> {
     let cpu_seconds = || proxies.iter().map(|proxy| proxy.cpu_seconds()).sum::<Result<f64>>();
-    let (before, url) = (cpu_seconds()?, format!("http://{address}/"));
+    let before = cpu_seconds()?;
+    let url = format!("http://{address}/");
     let output = Command::new("wrk").args(["-t1", "-c64", "-d3s"]).arg(url).output().await;
     let report = String::from_utf8(output.map_err(|error| format!("wrk: {error}"))?.stdout)?;
     if report.contains("Non-2xx") || report.contains("Socket errors") {

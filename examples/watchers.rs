@@ -140,7 +140,8 @@ impl Waiting {
 
     /// The times when the queries were answered, in order.
     async fn ends(mut self) -> Result<Vec<Instant>> {
-        let (mut ends, mut open) = (Vec::new(), Vec::new());
+        let mut ends = Vec::new();
+        let mut open = Vec::new();
         while let Some(answered) = tokio::time::timeout(TIMEOUT, self.tasks.join_next()).await? {
             let (end, stream) = answered??;
             ends.push(end);

@@ -56,7 +56,8 @@ fn filled(nodes: usize, others: usize, keys: usize) -> Store {
 
 #[divan::bench]
 fn apply_register(bencher: Bencher<'_, '_>) {
-    let (mut store, mut at) = (filled(0, 10_000, 0), 20_000);
+    let mut store = filled(0, 10_000, 0);
+    let mut at = 20_000;
     bencher
         .with_inputs(|| {
             at += 1;
@@ -67,7 +68,9 @@ fn apply_register(bencher: Bencher<'_, '_>) {
 
 #[divan::bench]
 fn apply_register_unchanged(bencher: Bencher<'_, '_>) {
-    let (mut store, entry, mut at) = (filled(3, 10_000, 0), register(1, "web"), 20_000);
+    let mut store = filled(3, 10_000, 0);
+    let entry = register(1, "web");
+    let mut at = 20_000;
     bencher.bench_local(|| {
         at += 1;
         store.apply(Index(at), &entry)
@@ -102,7 +105,8 @@ fn apply_status_with_minimum(bencher: Bencher<'_, '_>, minimum: &str) {
 
 #[divan::bench]
 fn apply_kv_set(bencher: Bencher<'_, '_>) {
-    let (mut store, mut at) = (filled(0, 0, 100_000), 100_000);
+    let mut store = filled(0, 0, 100_000);
+    let mut at = 100_000;
     bencher
         .with_inputs(|| {
             at += 1;
@@ -114,7 +118,8 @@ fn apply_kv_set(bencher: Bencher<'_, '_>) {
 /// As a server does it: a snapshot is published after each batch, so every write copies the paths it walks.
 #[divan::bench]
 fn apply_kv_set_and_publish(bencher: Bencher<'_, '_>) {
-    let (mut store, mut at) = (filled(0, 0, 100_000), 100_000);
+    let mut store = filled(0, 0, 100_000);
+    let mut at = 100_000;
     let mut published = store.clone();
     bencher
         .with_inputs(|| {

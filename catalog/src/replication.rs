@@ -154,7 +154,8 @@ impl SharedRows {
     /// proportional to the changes if both are states of one store.
     #[must_use]
     pub fn changes_since(&self, old: &Self) -> Vec<SharedChange> {
-        let (before, after) = (&old.acl, &self.acl);
+        let before = &old.acl;
+        let after = &self.acl;
         let global = |acl: &Acl, token: Option<&Arc<Token>>| {
             token.filter(|token| !token.local).map(|token| acl.token_row(Arc::clone(token)))
         };

@@ -219,7 +219,9 @@ fn each_command_says_what_it_needs() {
             rules.iter().map(|(resource, name)| Rule::exact(*resource, name, Level::Write)).collect();
         Rights::new(false, &rules)
     };
-    let (nothing, of_node, of_web) = (of(&[]), of(&[(Resource::Node, "n")]), of(&[(Resource::Service, "web")]));
+    let nothing = of(&[]);
+    let of_node = of(&[(Resource::Node, "n")]);
+    let of_web = of(&[(Resource::Service, "web")]);
     let check = |command: &Command, may: &Rights, expected: Result<(), Denied>| {
         assert_eq!(command.permit(&scene.store, may), expected, "{command:?}");
     };

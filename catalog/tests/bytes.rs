@@ -66,7 +66,8 @@ fn sample() -> Vec<Entry> {
         })))
     };
     let lock = |key: &str, id| {
-        let (value, session) = (Bytes::from_static(b"held"), Uuid::from_u128(id));
+        let value = Bytes::from_static(b"held");
+        let session = Uuid::from_u128(id);
         Command::Kv(KvCommand::Acquire { key: key.to_owned(), value, flags: 1, session })
     };
     let prepared = |id, session| {
@@ -487,7 +488,8 @@ fn feature_level_9_is_pinned() {
     let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
     assert_eq!(read, sample_9());
     assert!(read[2..].iter().all(|entry| entry.command.level() == 9));
-    let (stored, store) = (unhex(include_str!("snapshot.7.hex")), store_of(&read));
+    let stored = unhex(include_str!("snapshot.7.hex"));
+    let store = store_of(&read);
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 7 && restore(&stored, 7).expect("sound") == store);
     assert_eq!(
@@ -528,7 +530,8 @@ fn feature_level_10_is_pinned() {
     let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
     assert_eq!(read, sample_10());
     assert!(read[1..].iter().all(|entry| entry.command.level() == 10));
-    let (stored, store) = (unhex(include_str!("snapshot.8.hex")), store_of(&read));
+    let stored = unhex(include_str!("snapshot.8.hex"));
+    let store = store_of(&read);
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 8 && restore(&stored, 7).expect("sound") == store);
     assert_eq!(&*store.signer().expect("an intermediate").id, b"dc2");

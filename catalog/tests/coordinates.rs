@@ -94,7 +94,9 @@ fn a_prepared_query_finds_the_nearest_first() {
     let query = Box::new(PreparedQuery { name: "q".to_owned(), service, ..PreparedQuery::default() });
     put(&mut store, Command::Prepared(PreparedCommand::Create(query)));
     let order = |near: &str, seed: u64, limit: usize| {
-        let (name, near, agent) = ("q".to_owned(), near.to_owned(), "C".to_owned());
+        let name = "q".to_owned();
+        let near = near.to_owned();
+        let agent = "C".to_owned();
         let execution = Execution { name, near, agent, seed, limit, ..Execution::default() };
         let found = execute(&store, &execution, &AllowAll).expect("there is such a query");
         names(found.instances.iter().map(|instance| &*instance.node.name))

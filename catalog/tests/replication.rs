@@ -86,7 +86,8 @@ fn write(primary: &mut Datacenter, (kind, a, b): (u8, u8, u8)) {
         9 => primary.apply(delete(AclKey::Token(id(a)))),
         10 => primary.apply(defaults(a, b)),
         _ => {
-            let (kind, name) = (Kind::ServiceDefaults, format!("s{a}"));
+            let kind = Kind::ServiceDefaults;
+            let name = format!("s{a}");
             primary.apply(Command::Mesh(MeshCommand::Delete { kind, name, cas: None }))
         }
     };
@@ -97,7 +98,8 @@ proptest! {
     fn changes_in_any_steps_give_the_primarys_rows(
         steps in prop::collection::vec(prop::collection::vec((0u8..12, 0u8..3, 0u8..4), 0..16), 1..6),
     ) {
-        let (mut primary, mut secondary) = (Datacenter::new(), Datacenter::new());
+        let mut primary = Datacenter::new();
+        let mut secondary = Datacenter::new();
         secondary.start(None);
         secondary.put(token(9, 9, true));
         for writes in steps {
@@ -105,7 +107,8 @@ proptest! {
             writes.into_iter().for_each(|one| write(&mut primary, one));
             prop_assert_eq!(secondary.apply(secondary.changes(&primary, &old)), Outcome::Matched(true));
 
-            let (original, copy) = (primary.0.acl(), secondary.0.acl());
+            let original = primary.0.acl();
+            let copy = secondary.0.acl();
             prop_assert_eq!(primary.0.shared_rows().changes_since(&secondary.0.shared_rows()), []);
             for number in 0..4 {
                 let found = [original, copy].map(|acl| {
@@ -126,7 +129,8 @@ proptest! {
 
 #[test]
 fn a_secondary_refuses_other_writes_to_the_shared_rows_and_outdated_copies() {
-    let (mut primary, mut secondary) = (Datacenter::new(), Datacenter::new());
+    let mut primary = Datacenter::new();
+    let mut secondary = Datacenter::new();
     secondary.start(None);
     for outcome in [secondary.put(policy(1, 1)), secondary.put(token(1, 1, false)), secondary.apply(defaults(1, 1))] {
         assert_eq!(outcome, Outcome::Refused(Refusal::Secondary));
@@ -142,7 +146,8 @@ fn a_secondary_refuses_other_writes_to_the_shared_rows_and_outdated_copies() {
 
 #[test]
 fn a_datacenter_names_the_rows_that_it_would_lose() {
-    let (mut primary, mut joining) = (Datacenter::new(), Datacenter::new());
+    let mut primary = Datacenter::new();
+    let mut joining = Datacenter::new();
     for datacenter in [&mut primary, &mut joining] {
         datacenter.put(policy(1, 1));
     }

@@ -134,7 +134,8 @@ fn time_and_level_are_those_of_this_log() {
 
 #[test]
 fn a_backup_does_not_need_the_level_of_segments() {
-    let (mut old, mut server) = (Server::default(), Server::default());
+    let mut old = Server::default();
+    let mut server = Server::default();
     old.apply(Command::FeatureLevel(7));
     server.apply(Command::FeatureLevel(5));
     assert_eq!(server.take_over(1, &old.store), Outcome::Refused(Refusal::Level { needed: 6, cluster: 5 }));
@@ -146,7 +147,8 @@ fn a_backup_does_not_need_the_level_of_segments() {
 /// its whole time to live before it, a lock-delay and a tombstone what was left of theirs, and no number is given twice.
 #[test]
 fn what_ends_by_time_ends_as_late_as_it_would_have() {
-    let (holder, gone) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let holder = Uuid::from_u128(1);
+    let gone = Uuid::from_u128(2);
     let session = |id, ttl| Session {
         id,
         node: "alpha".into(),

@@ -106,7 +106,8 @@ fn a_check_needs_its_service() {
 fn a_node_that_is_not_to_be_updated_is_created_all_the_same() {
     let mut scene = Scene::default();
     let mut register = node("a");
-    (register.skip_node_update, register.node.address) = (true, String::new());
+    register.skip_node_update = true;
+    register.node.address = String::new();
     assert_eq!(scene.register(register.clone()).outcome, Outcome::Done);
     assert_eq!(scene.store.node("a").expect("created").address, "");
     scene.register(node("a"));
@@ -118,7 +119,8 @@ fn a_node_that_is_not_to_be_updated_is_created_all_the_same() {
 fn a_live_node_keeps_its_name_and_its_id() {
     let mut scene = Scene::default();
     scene.register(alive(node_id("a", 1)));
-    let (one, two) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let one = Uuid::from_u128(1);
+    let two = Uuid::from_u128(2);
     let applied = scene.register(node_id("A", 2));
     assert_eq!(refusal(&applied), Some(&Refusal::NameTaken { node: "A".into(), holder: one }));
     let applied = scene.register(node_id("b", 1));
@@ -185,7 +187,8 @@ fn one_check_wakes_its_service_and_a_node_check_wakes_all() {
     assert_eq!([scene.index(&health("web")), scene.index(&health("db")), scene.index(&health("api"))], [1, 4, 3]);
 
     let applied = scene.register(alive(node("a")));
-    let (web, db) = (Watch::Service("web".into()), Watch::Service("db".into()));
+    let web = Watch::Service("web".into());
+    let db = Watch::Service("db".into());
     assert_eq!(applied.touched.watches, [Watch::Node("a".into()), db, web, Watch::Checks]);
     assert_eq!([scene.index(&health("web")), scene.index(&health("db")), scene.index(&health("api"))], [5, 5, 3]);
 
@@ -247,7 +250,8 @@ fn the_list_of_services_moves_with_every_change_of_an_instance() {
 #[test]
 fn keys_know_their_deletions() {
     let mut scene = Scene::default();
-    let (get, list) = (Query::KvGet { key: "a/x".to_owned() }, Query::KvList { prefix: "a/".to_owned() });
+    let get = Query::KvGet { key: "a/x".to_owned() };
+    let list = Query::KvList { prefix: "a/".to_owned() };
     assert_eq!(scene.index(&get), 1, "never 0");
     scene.set("other", "1");
     scene.set("a/x", "1");
@@ -348,7 +352,8 @@ fn the_authorizer_is_asked_for_each_row() {
     }
     for (id, name) in [(1, "open"), (2, "shut")] {
         let wanted = ServiceQuery { service: "web".to_owned(), ..ServiceQuery::default() };
-        let (id, name) = (Uuid::from_u128(id), name.to_owned());
+        let id = Uuid::from_u128(id);
+        let name = name.to_owned();
         let query = PreparedQuery { id, name, service: wanted, ..PreparedQuery::default() };
         scene.apply(Command::Prepared(PreparedCommand::Create(Box::new(query))));
     }
@@ -451,7 +456,8 @@ fn rights_are_needed_for_all_that_a_command_changes() {
     };
     let allowed = |command: &Command, rights: &Rights| command.permit(&scene.store, rights).is_ok();
     let register = |register: Register| Command::Register(Box::new(register));
-    let (write, deny) = (Level::Write, Level::Deny);
+    let write = Level::Write;
+    let deny = Level::Deny;
 
     let web = rights(&[(Resource::Service, "web", write)]);
     let with = |id: &str| {

@@ -80,7 +80,8 @@ fn srv_bare(bencher: Bencher<'_, '_>) {
     let owner = Name::from_ascii("web.service.consul.").expect("a name");
     message.add_query(Query::query(owner.clone(), RecordType::SRV));
     let bytes = message.to_vec().expect("encodes");
-    let (mut answers, mut additionals) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut additionals = Vec::new();
     for n in 0..3 {
         let target = Name::from_ascii(format!("node{n}.node.dc1.consul.")).expect("a name");
         let srv = RData::SRV(SRV::new(1, 1, 8080, target.clone()));

@@ -99,7 +99,9 @@ impl<'a> Ask<'a> {
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Self {
-        let (domain, owner, kind) = (asked.domain(settings), query.name(), query.query_type());
+        let domain = asked.domain(settings);
+        let owner = query.name();
+        let kind = query.query_type();
         Self {
             store,
             place: Place::default(),

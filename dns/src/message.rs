@@ -176,7 +176,8 @@ pub(crate) fn respond_traced<S: Source>(
                     inputs = Inputs::Aliases;
                     draft.load(source);
                 }
-                let (complete, Draft { answer, stale, .. }) = (draft.is_complete(), draft);
+                let complete = draft.is_complete();
+                let Draft { answer, stale, .. } = draft;
                 question.stale = stale;
                 if !complete {
                     return (Outcome::Waits(question, Needs::Part(key.scope)), inputs);
@@ -306,7 +307,8 @@ pub(crate) fn interpret(
     let signed = edns.is_some_and(|edns| edns.flags().dnssec_ok);
     if edns.is_some_and(|edns| edns.version() > 0) {
         let mut reply = refusal(metadata, ResponseCode::BADVERS);
-        (reply.queries, reply.edns) = (vec![query], echoed);
+        reply.queries = vec![query];
+        reply.edns = echoed;
         return Read::Reply(reply);
     }
     let asked = Asked::parse(query.name(), query.query_type(), settings);

@@ -157,7 +157,8 @@ impl Drop for StopOnDrop {
 
 impl<S: Source, F: CurrentSettings> Server<S, F> {
     pub fn new(settings: F, source: Arc<S>) -> Self {
-        let (resolver, limiter) = (Resolver::default(), Limiter::default());
+        let resolver = Resolver::default();
+        let limiter = Limiter::default();
         let [fetches, remote_fetches] = [(); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
@@ -251,7 +252,8 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
 
     /// Asks recursors, and writes the reply.
     async fn recurse(&self, question: &Question, recursion: Recursion, settings: &Settings, out: &mut Vec<u8>) {
-        let (recursors, now) = (&settings.recursors, self.source.now_unix());
+        let recursors = &settings.recursors;
+        let now = self.source.now_unix();
         match recursion {
             Recursion::Question => {
                 let (message, transport) = question.to_recursors();

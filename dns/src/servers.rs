@@ -24,7 +24,8 @@ pub(crate) fn name_servers(ask: &Ask<'_>, rng: &mut impl FnMut(u64) -> u64) -> A
 fn named(ask: &Ask<'_>, rng: &mut impl FnMut(u64) -> u64) -> (Vec<Record>, Vec<Record>) {
     let ttl = ask.settings.node_ttl();
     let mut servers: Vec<_> = query::instances(ask.store, "consul").collect();
-    let (mut names, mut glue) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut glue = Vec::new();
     let mut rest = servers.as_mut_slice();
     while names.len() < NAMED_MAX
         && let Some(server) = crate::service::draw(&mut rest, rng)

@@ -164,7 +164,8 @@ enum Reach<'a> {
 }
 
 fn reach<'a>(ask: &Ask<'_>, instance: &'a Instance) -> Reach<'a> {
-    let (service, node) = (&*instance.service, &*instance.node);
+    let service = &*instance.service;
+    let node = &*instance.node;
     let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| &tagged.address);
     let own = record::of_family(ask, &service.address, tagged);
     let nodes = node::address(ask, node);

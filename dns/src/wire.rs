@@ -133,11 +133,15 @@ impl<'m, 'o> Writer<'m, 'o> {
 
     /// Writes a name, and remembers its position for names with the same end.
     fn name(&mut self, name: &'m Name, may_point: bool) {
-        let (mut end, mut known, mut spared) = (ROOT, 0, 0);
+        let mut end = ROOT;
+        let mut known = 0;
+        let mut spared = 0;
         if self.compress {
             for label in name.iter().rev() {
                 let Some(at) = self.names.get(&(end, label)) else { break };
-                (end, known, spared) = (*at, known + 1, spared + 1 + label.len());
+                end = *at;
+                known = known + 1;
+                spared = spared + 1 + label.len();
             }
         }
         let fresh = name.iter().len() - known;
@@ -186,8 +190,10 @@ mod tests {
     /// Checks that the message decodes to the same content with and without compression, and that its plain size is
     /// right.
     fn check(message: &Message) -> Size {
-        let (mut short, mut plain) = (Vec::new(), Vec::new());
-        let (size, whole) = (write(message, true, &mut short), write(message, false, &mut plain));
+        let mut short = Vec::new();
+        let mut plain = Vec::new();
+        let size = write(message, true, &mut short);
+        let whole = write(message, false, &mut plain);
         assert_eq!((size.sent, size.plain, whole.sent), (short.len(), plain.len(), plain.len()));
         for bytes in [short, plain] {
             let read = Message::from_vec(&bytes).expect("decodes");

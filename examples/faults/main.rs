@@ -123,7 +123,8 @@ async fn run(options: &Options, seed: u64) -> Result<()> {
         return Err(format!("seed {seed}: the history of {} operations is not linearizable", history.len()).into());
     }
     let open = history.iter().filter(|operation| operation.ended.is_none()).count();
-    let (servers, done) = (options.servers, history.len());
+    let servers = options.servers;
+    let done = history.len();
     println!("seed {seed}: {servers} servers, {} faults, {done} operations ({open} open), linearizable", faults.len());
     Ok(())
 }

@@ -25,7 +25,8 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
 /// # Errors
 /// The error of the last attempt.
 pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
-    let (mut backoff, mut tried) = (Backoff::new(FIRST_DELAY.min(interval), interval), 0_u32);
+    let mut backoff = Backoff::new(FIRST_DELAY.min(interval), interval);
+    let mut tried = 0_u32;
     while let Err(problem) = request(host, Act::JoinConfigured(names.to_vec())).await {
         tried = tried.saturating_add(1);
         if tried == tries {

@@ -106,7 +106,8 @@ impl Conditions {
 
     /// Logs the conditions that have begun, changed or ended since the last call.
     pub(crate) fn log_changes(&self, now: Instant) {
-        let (active, mut logged) = (self.active(now), lock(&self.logged));
+        let active = self.active(now);
+        let mut logged = lock(&self.logged);
         for Active { kind, condition, .. } in &active {
             if !logged.iter().any(|old| old.condition == *condition) {
                 let [detail, remedy] = [&condition.detail, kind.remedy()].map(|text| text.trim_end_matches('.'));
@@ -214,7 +215,8 @@ mod tests {
 
     #[test]
     fn a_finding_is_active_after_its_delay_until_its_source_drops_it() {
-        let (all, at) = (Conditions::default(), |seconds| Instant(0) + Duration::from_secs(seconds));
+        let all = Conditions::default();
+        let at = |seconds| Instant(0) + Duration::from_secs(seconds);
         let details = |now| all.active(now).into_iter().map(|active| active.condition.detail).collect::<Vec<_>>();
         all.set(Source::Servers, [Condition::new(NoLeader, "first")], at(0));
         all.set(Source::Machine, [Condition::new(DiskFull, "no space")], at(1));

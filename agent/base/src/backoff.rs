@@ -16,7 +16,8 @@ impl Backoff {
     }
 
     pub fn set_max(&mut self, max: Duration) {
-        (self.next, self.max) = (self.next.min(max), max);
+        self.next = self.next.min(max);
+        self.max = max;
     }
 
     pub fn delay(&mut self, rng: &mut Rng) -> Duration {

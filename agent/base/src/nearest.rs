@@ -9,9 +9,11 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
 
 /// Insertions, deletions, substitutions and swaps of neighbours between two words (optimal string alignment distance).
 fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().take(128).collect(), b.chars().collect());
+    let a: Vec<char> = a.chars().take(128).collect();
+    let b: Vec<char> = b.chars().collect();
     let mut last: Vec<usize> = (0..=b.len()).collect();
-    let (mut before, mut row) = (vec![0; b.len() + 1], vec![0; b.len() + 1]);
+    let mut before = vec![0; b.len() + 1];
+    let mut row = vec![0; b.len() + 1];
     for (i, x) in a.iter().enumerate() {
         row[0] = i + 1;
         for (j, y) in b.iter().enumerate() {

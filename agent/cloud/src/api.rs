@@ -101,7 +101,8 @@ pub(crate) async fn pages<T, F>(fetch: impl Fn(Option<String>) -> F) -> Result<V
 where
     F: Future<Output = Result<Page<T>, Error>>,
 {
-    let (mut items, mut token) = (Vec::new(), None);
+    let mut items = Vec::new();
+    let mut token = None;
     for _ in 0..PAGES_MAX {
         let page = fetch(token).await?;
         extend(&mut items, page.items)?;

@@ -119,7 +119,8 @@ impl Client {
         is_throttling: impl Fn(&[u8]) -> bool,
     ) -> Result<Response<Bytes>, ClientError> {
         // The other half of the time is for the requests.
-        let (mut delays_left, mut backoff) = (limits.timeout / 2, BACKOFF);
+        let mut delays_left = limits.timeout / 2;
+        let mut backoff = BACKOFF;
         let mut rng = Rng::new(RandomState::new().hash_one(()));
         let attempts = async {
             loop {

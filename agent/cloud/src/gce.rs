@@ -94,7 +94,8 @@ impl Compute {
         fields: &str,
         convert: impl Fn(T) -> Option<String>,
     ) -> Result<Vec<String>, Error> {
-        let (path, convert) = (&[&["projects", &self.project], collection].concat(), &convert);
+        let path = &[&["projects", &self.project], collection].concat();
+        let convert = &convert;
         pages(|token| async move {
             let query = [("filter", filter), ("fields", Some(fields)), ("pageToken", token.as_deref())];
             let url = api::url(&self.endpoint, path, &query)?;
@@ -133,7 +134,8 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
     let filter = arguments.get("zone_pattern").map(|pattern| format!("name eq {pattern}"));
     let zones = compute.list(&["zones"], filter.as_deref(), "items(name),nextPageToken", |zone: Zone| Some(zone.name));
     let searches: Vec<_> = zones.await?.into_iter().map(|zone| compute.addresses(zone, &selector)).collect();
-    let (mut results, mut addresses) = (stream::iter(searches).buffer_unordered(CONCURRENCY), Vec::new());
+    let mut results = stream::iter(searches).buffer_unordered(CONCURRENCY);
+    let mut addresses = Vec::new();
     while let Some(found) = results.next().await {
         extend(&mut addresses, found?)?;
     }

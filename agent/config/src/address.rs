@@ -92,7 +92,8 @@ impl Host {
     /// A machine that matches every template. It is used to check a configuration independently of the machine.
     #[must_use]
     pub fn any() -> Self {
-        let (v4, v6) = (Ipv4Addr::new(10, 0, 0, 1), Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1));
+        let v4 = Ipv4Addr::new(10, 0, 0, 1);
+        let v6 = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
         Self::new("any", &[(ANY_INTERFACE, v4.into()), (ANY_INTERFACE, v6.into())])
     }
 
@@ -275,7 +276,8 @@ mod tests {
 
     #[test]
     fn ipv6_is_chosen_only_to_join_other_machines_from_one_without_ipv4() {
-        let (v4, v6) = (("a", "10.0.0.1"), ("a", "fd00::1"));
+        let v4 = ("a", "10.0.0.1");
+        let v6 = ("a", "fd00::1");
         for (addresses, join, advertised) in
             [(&[v6][..], "servers", "fd00::1"), (&[v6], "127.0.0.2", "127.0.0.1"), (&[v4, v6], "servers", "10.0.0.1")]
         {

@@ -259,7 +259,8 @@ fn in_one_place(spec: ServiceSpec) -> Result<ServiceSpec, SpecError> {
     if service.socket_path.is_empty() || (service.port == 0 && service.address.is_empty()) {
         return Ok(spec);
     }
-    let (name, path) = (service.name.to_string(), service.socket_path.clone());
+    let name = service.name.to_string();
+    let path = service.socket_path.clone();
     Err(SpecError::Service(InvalidService::TwoPlaces { name, path }))
 }
 

@@ -179,7 +179,8 @@ pub(super) fn resolve(
     own: &[SocketAddr],
     warnings: &mut Vec<String>,
 ) -> Result<(DnsConfig, Vec<String>), ConfigError> {
-    let (mut config, entries) = (read(settings)?, recursor_entries(settings, host, warnings));
+    let mut config = read(settings)?;
+    let entries = recursor_entries(settings, host, warnings);
     for text in &entries {
         match Recursor::parse(text).filter(|_| unix_path(text).is_none()) {
             Some(Recursor::Address(address)) if address.ip().is_unspecified() => {
@@ -206,7 +207,8 @@ impl Resolved {
         look_up: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
         mut warn: impl FnMut(String),
     ) -> Vec<SocketAddr> {
-        let (mut servers, mut position) = (self.dns_config.recursors.clone(), 0);
+        let mut servers = self.dns_config.recursors.clone();
+        let mut position = 0;
         for recursor in options.recursors.iter().filter_map(|entry| Recursor::parse(entry)) {
             let (host, port) = match recursor {
                 Recursor::Name(host, port) => (host, port),

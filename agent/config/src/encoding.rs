@@ -76,7 +76,8 @@ mod tests {
     fn every_usual_encoding_is_read_and_others_are_refused_by_line() {
         let text = "a = \"é 🚀\"\n";
         let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        let little = wide(u16::to_le_bytes);
+        let big = wide(u16::to_be_bytes);
         for (mark, bytes) in [
             (&b""[..], text.as_bytes()),
             (b"\xef\xbb\xbf", text.as_bytes()),

@@ -119,7 +119,10 @@ pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Vec<String>), Str
 
 /// HCL's JSON allows a comma before a closing bracket, and ends with its first object. Positions are preserved.
 fn strict_json(text: &str, warnings: &mut Vec<String>) -> String {
-    let (mut json, mut depth, mut in_string, mut escaped) = (String::new(), 0_usize, false, false);
+    let mut json = String::new();
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         let rest = &text[at + c.len_utf8()..];
         let is_surplus = !in_string && c == ',' && rest.trim_start().starts_with(['}', ']']);

@@ -37,7 +37,8 @@ pub(crate) fn parse(text: &str, repeated: &mut Repeated, containers: usize) -> R
 /// The keys of a file in HCL or JSON, in order, up to its first syntax error.
 pub(crate) fn keys(text: &str) -> Vec<Key> {
     let is_json = text.trim_start().starts_with('{');
-    let (repeated, outline) = (&mut Repeated::new(), Some(Outline::default()));
+    let repeated = &mut Repeated::new();
+    let outline = Some(Outline::default());
     let mut reader = Reader { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
     let _ =
         if is_json { reader.skip().and_then(|()| reader.value(0)).map(drop) } else { reader.body(false, 0).map(drop) };
@@ -316,7 +317,8 @@ impl<'a> Reader<'a, '_> {
     fn number(&mut self) -> Result<Value, Fault> {
         let start = self.at;
         let word = self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '+' | '.'));
-        let (negative, digits) = (word.starts_with('-'), word.strip_prefix(['-', '+']).unwrap_or(word));
+        let negative = word.starts_with('-');
+        let digits = word.strip_prefix(['-', '+']).unwrap_or(word);
         // Rust's parsers would accept a second sign.
         let digits = if digits.starts_with(['-', '+']) { "" } else { digits };
         let whole = if let Some(hex) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {

@@ -87,13 +87,16 @@ impl Places {
         let keys = self.keys(file);
         let said = format!("{what}: {problem}");
         let mut parts = said.split(": ").peekable();
-        let (mut at, mut within, mut path) = (None, 0..keys.len(), String::new());
+        let mut at = None;
+        let mut within = 0..keys.len();
+        let mut path = String::new();
         while let Some((kind, name)) = parts.peek().and_then(|part| part.split_once(' '))
             && let Some((key, block)) = definition(keys, within.clone(), &format!("{path}{kind}"), name)
         {
             let named = names(keys, key, block).find(|key| key.says(name));
             at = Some(named.map_or(block.at, |key| key.at));
-            (within, path) = (block.keys.clone(), format!("{}.", key.path));
+            within = block.keys.clone();
+            path = format!("{}.", key.path);
             parts.next();
         }
         let field = parts.find(|part| !part.contains(' ')).unwrap_or_default().to_lowercase();

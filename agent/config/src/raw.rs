@@ -63,7 +63,8 @@ impl Raw {
     /// # Errors
     /// All errors of the source: [`ConfigError::UnknownKey`], [`ConfigError::Type`] and [`ConfigError::Value`].
     pub(crate) fn read(source: &str, body: &Map<String, Value>) -> Result<Self, ConfigError> {
-        let (mut raw, mut faults) = (Self::default(), Faults::default());
+        let mut raw = Self::default();
+        let mut faults = Faults::default();
         raw.read_block(&Arc::from(source), "", body, &mut faults);
         // As in Consul, setting the datacenter of access control switches access control on.
         if raw.leaves.contains_key("acl_datacenter") {
@@ -267,7 +268,8 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
         }
         Kind::Blocks => Ok(parts_of("a block")?.into_iter().cloned().map(Value::Object).collect()),
         Kind::Definitions => {
-            let (what, mut faults) = (Defined::under(path), Faults::default());
+            let what = Defined::under(path);
+            let mut faults = Faults::default();
             let mut found = Vec::new();
             for part in parts_of("a definition")? {
                 definition::misspelt(what, source, path, part).into_iter().for_each(|error| faults.add(error));

@@ -333,7 +333,8 @@ impl Settings<'_> {
             Defined::Check => "checks",
         };
         let list = self.0.get(path).and_then(|leaf| leaf.value.as_array());
-        let (mut found, mut numbers) = (Vec::new(), BTreeMap::<String, usize>::new());
+        let mut found = Vec::new();
+        let mut numbers = BTreeMap::<String, usize>::new();
         for text in list.into_iter().flatten().filter_map(Value::as_str) {
             let (definition, file) = opened(text);
             let number = numbers.entry(file.clone()).or_default();
@@ -356,7 +357,8 @@ impl Settings<'_> {
         let mut files = HashMap::new();
         for Definition { file, spec, .. } in &found {
             if let Some(earlier) = files.insert(folded(spec.id()), file) {
-                let (what, id) = (what.word(), spec.id());
+                let what = what.word();
+                let id = spec.id();
                 warnings
                     .push(format!("{file}: {what} {id:?} takes the place of the one in {earlier}: both have this id"));
             }

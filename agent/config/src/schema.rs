@@ -578,7 +578,8 @@ mod tests {
     #[test]
     fn the_table_is_in_order_and_no_path_is_both_key_and_block() {
         for pair in TABLE.windows(2) {
-            let (path, next) = (pair[0].0, pair[1].0);
+            let path = pair[0].0;
+            let next = pair[1].0;
             assert!(path < next, "{path} stands before {next}");
             assert!(!next.starts_with(&format!("{path}.")), "{path} is both a key and a block");
         }

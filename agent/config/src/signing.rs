@@ -86,7 +86,8 @@ impl CaSettings {
             ("rsa", _) => return Err(BadSigning::RsaBits),
             _ => return Err(BadSigning::KeyType),
         };
-        let (private_key, root_certificate) = (config.string("PrivateKey")?, config.string("RootCert")?);
+        let private_key = config.string("PrivateKey")?;
+        let root_certificate = config.string("RootCert")?;
         // A type that contradicts a given key would replace the root when the settings are read and written back.
         let hidden = [PROVIDER_KEY, "Token", "AuthMethod", "PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
         let hidden = if private_key.is_empty() { &hidden[..4] } else { &hidden[..] };
@@ -110,7 +111,8 @@ impl CaSettings {
         if provider == VAULT {
             let mut written: Value = serde_json::from_str(&settings.written).unwrap_or_default();
             written[PROVIDER_KEY] = VAULT.into();
-            (settings.written, settings.vault) = (written.to_string(), Some(VaultSettings::read(config)?));
+            settings.written = written.to_string();
+            settings.vault = Some(VaultSettings::read(config)?);
         }
         Ok(settings)
     }

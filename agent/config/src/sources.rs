@@ -55,7 +55,8 @@ impl Sources {
             |path| Settings(&merged).address(host, path).is_ok_and(|ip| ip == Some(config.addresses.advertise));
         let detects_address =
             !["bind_addr", "advertise_addr", "advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().any(is_given);
-        let (mesh, merged) = (MeshBootstrap::read(&merged), merged.prints());
+        let mesh = MeshBootstrap::read(&merged);
+        let merged = merged.prints();
         Ok((
             Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options, detects_address },
             config,
@@ -113,7 +114,8 @@ impl Sources {
     /// When the rest makes no configuration either, or a directory cannot be read.
     pub fn read_again(&self, host: &Host) -> Result<Reread, ConfigError> {
         let mut warnings = Vec::new();
-        let (mut files, mut refused) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut refused = Vec::new();
         for (name, read) in file::read_each(&self.args.paths, self.args.format, &mut warnings) {
             let given = self.args.paths.iter().any(|path| path.display().to_string() == name);
             match (read, self.files.get(&name)) {

@@ -422,7 +422,8 @@ fn host_bits(network: IpNet, length: u8) -> u128 {
 }
 
 fn attribute(one: &Interface, name: &str) -> Result<String, String> {
-    let (ip, network) = (one.ip(), one.network);
+    let ip = one.ip();
+    let network = one.network;
     let width = usize::from(network.max_prefix_len());
     let hosts = host_bits(network, network.prefix_len());
     // Networks of one or two addresses have no network or broadcast address: all are usable.
@@ -455,7 +456,8 @@ fn attribute(one: &Interface, name: &str) -> Result<String, String> {
 }
 
 fn calculated(one: &Interface, operation: &str, value: &str) -> Result<Interface, String> {
-    let (ip, network) = (one.ip(), one.network);
+    let ip = one.ip();
+    let network = one.network;
     let hosts = host_bits(network, network.prefix_len());
     let signed = || match value.parse::<i64>() {
         Ok(number) if value.starts_with(['+', '-']) => Ok(i128::from(number)),

@@ -552,7 +552,8 @@ fn mistakes_are_named_with_their_place_however_the_file_was_saved() {
     const SAID: &str = "\n>>>";
     let stored = std::fs::read_to_string(fixture("refused.txt")).expect("the cases");
     let (about, cases) = stored.split_once(CASE).expect("a case");
-    let (mut now, mut differing) = (about.to_owned(), Vec::new());
+    let mut now = about.to_owned();
+    let mut differing = Vec::new();
     for case in cases.split(CASE) {
         let (format, text) = case.split_once('\n').expect("a format, and a text");
         let (text, expected) = text.split_once(SAID).expect("what is said of it");

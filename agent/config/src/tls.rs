@@ -188,7 +188,8 @@ pub(super) fn read(
     let auto_encrypt = auto_encrypt(settings, server)?;
     let face = |name, old_verify| Stanza { settings, name, old_verify };
     let mut told = Vec::new();
-    let (https, rpc) = (face("https", "verify_incoming_https"), face("internal_rpc", "verify_incoming_rpc"));
+    let https = face("https", "verify_incoming_https");
+    let rpc = face("internal_rpc", "verify_incoming_rpc");
     let named = rpc.on("verify_server_hostname");
     let certified = auto_encrypt.take || (!server && settings.on("auto_config.enabled"));
     let mut config = TlsConfig {

@@ -120,7 +120,8 @@ impl VaultSettings {
 
 impl Credentials {
     fn login(method: &Object<'_>) -> Result<Self, BadSigning> {
-        let (kind, given) = (method.string("Type")?, method.object("Params")?);
+        let kind = method.string("Type")?;
+        let given = method.object("Params")?;
         // Other values are settings of Vault's own agent.
         let texts = given
             .iter()
@@ -137,7 +138,8 @@ impl Credentials {
         let files = FILES.iter().filter(|(known, ..)| *known == kind).filter_map(|(_, key, parameter)| {
             Some(((*parameter).to_owned(), given.remove(*key).filter(|_| !given.contains_key(*parameter))?))
         });
-        let (files, mount) = (files.collect(), lictor_catalog::mesh::or(&path(method, "MountPath")?, &kind).to_owned());
+        let files = files.collect();
+        let mount = lictor_catalog::mesh::or(&path(method, "MountPath")?, &kind).to_owned();
         Ok(Self::Login {
             mount,
             files,

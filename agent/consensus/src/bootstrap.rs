@@ -307,7 +307,8 @@ impl Bootstrap {
                 other.node, other.algorithm, self.algorithm
             ));
         }
-        let (found, expect) = (self.candidates.len(), self.expect);
+        let found = self.candidates.len();
+        let expect = self.expect;
         if !self.candidates.contains_key(&self.me.node) || found < expect {
             return Some(format!("{found} of {expect} expected servers are here"));
         }

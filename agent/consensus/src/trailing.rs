@@ -48,7 +48,8 @@ impl Trailing {
     /// Notes a message of a peer, which shows that its log reaches at least this index.
     pub(crate) fn hear(&mut self, from: Peer, index: u64) {
         if let Some(recipient) = self.recipients.get_mut(&from) {
-            (recipient.position, recipient.silent_ticks) = (recipient.position.max(index), 0);
+            recipient.position = recipient.position.max(index);
+            recipient.silent_ticks = 0;
         }
     }
 
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn the_backlog_is_kept_until_the_peer_has_caught_up() {
-        let (mut trailing, sizes) = (after_snapshot_at_100(), repeat_n(1, 1000));
+        let mut trailing = after_snapshot_at_100();
+        let sizes = repeat_n(1, 1000);
         for (reached, snapshot, kept) in [(0, 105, 10), (100, 200, 100), (250, 300, 50), (395, 400, 10), (0, 500, 10)] {
             trailing.hear(PEER, reached);
             assert_eq!(trailing.count(snapshot, &sizes), kept, "at {snapshot}");
@@ -96,13 +98,15 @@ mod tests {
 
     #[test]
     fn the_backlog_is_bounded_in_size() {
-        let (mut trailing, sizes) = (after_snapshot_at_100(), repeat_n(BACKLOG_BYTES_MAX / 128, 1000));
+        let mut trailing = after_snapshot_at_100();
+        let sizes = repeat_n(BACKLOG_BYTES_MAX / 128, 1000);
         assert_eq!((trailing.count(228, &sizes), trailing.count(229, &sizes)), (128, 10));
     }
 
     #[test]
     fn nothing_is_kept_for_a_silent_peer() {
-        let (mut trailing, sizes) = (after_snapshot_at_100(), repeat_n(1, 1000));
+        let mut trailing = after_snapshot_at_100();
+        let sizes = repeat_n(1, 1000);
         for _ in 0..2 {
             trailing.hear(PEER, 0);
             (0..SILENT_TICKS_MAX).for_each(|_| trailing.tick());

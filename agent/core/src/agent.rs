@@ -453,7 +453,8 @@ impl Agent {
         self.listed =
             if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };
         self.local_changed = true;
-        let (members, alive) = (Arc::clone(&self.members), self.alive());
+        let members = Arc::clone(&self.members);
+        let alive = self.alive();
         self.with_role(|role| role.members(&members, now));
         self.owned.cluster_size(alive);
         let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);

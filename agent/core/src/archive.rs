@@ -185,7 +185,9 @@ pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
 /// [`Unfit`].
 pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Manifest, T), Unfit> {
     let mut tar = tar::Archive::new(GzDecoder::new(input).take(ARCHIVE_MAX));
-    let (mut meta, mut state, mut sums) = (None, None, None);
+    let mut meta = None;
+    let mut state = None;
+    let mut sums = None;
     for entry in tar.entries()? {
         let mut entry = entry?;
         let name = entry.path()?.display().to_string();
@@ -281,7 +283,8 @@ impl<I: Iterator<Item = Vec<u8>>> Read for Chunks<I> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.read == self.chunk.len() {
             let Some(chunk) = self.chunks.next() else { return Ok(0) };
-            (self.chunk, self.read) = (chunk, 0);
+            self.chunk = chunk;
+            self.read = 0;
         }
         let len = (&self.chunk[self.read..]).read(into)?;
         self.read += len;

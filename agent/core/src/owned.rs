@@ -236,7 +236,8 @@ impl Owned {
 
     /// Answers requests whose change is in the catalog, or that have waited long enough.
     fn answer_told(&mut self, now: Instant) {
-        let (sync, in_vain) = (&self.sync, self.silent || self.servers == Servers::Away);
+        let sync = &self.sync;
+        let in_vain = self.silent || self.servers == Servers::Away;
         let told = |untold: &mut Untold| in_vain || untold.until <= now || !sync.owes(&untold.service);
         self.answers.extend(self.untold.extract_if(.., told).map(|untold| (untold.ticket, Ok(()))));
     }

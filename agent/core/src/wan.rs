@@ -197,7 +197,8 @@ impl WanPool {
             self.join_missing_servers(now, lan);
             self.is_outdated |= self.unlisted(&self.view.members) != self.view.unlisted;
         }
-        let (mut changed, mut answers) = (self.is_outdated, Vec::new());
+        let mut changed = self.is_outdated;
+        let mut answers = Vec::new();
         for output in self.gossip.outputs() {
             match output {
                 Output::Packet { to, bytes } => effects.push(Effect::Wan(WanEffect::Packet { to, bytes })),
@@ -261,7 +262,8 @@ impl WanPool {
                 .chain(self.remembered.iter().filter(|_| now < self.remembered_until).map(|server| server.address))
                 .collect()
         };
-        let (before, addresses) = (missing(&self.lan), missing(lan));
+        let before = missing(&self.lan);
+        let addresses = missing(lan);
         self.lan = Arc::clone(lan);
         if addresses.is_empty() {
             self.next_join = None;

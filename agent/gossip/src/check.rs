@@ -55,7 +55,8 @@ impl Gossip {
             return false;
         }
         self.numbered += 1;
-        let (check, nonce) = (self.numbered, self.rng.number());
+        let check = self.numbered;
+        let nonce = self.rng.number();
         self.checks.insert(check, Check { target, purpose, nonce, pings: 0, is_refused: false });
         let suspected = match purpose {
             Purpose::Confirm(incarnation) | Purpose::Ended(incarnation) => Some((target.counter, incarnation)),
@@ -72,10 +73,12 @@ impl Gossip {
             return self.conclude(now, number, false);
         }
         check.pings += 1;
-        let (to, ping) = (check.target.address, Item::Ping { nonce: check.nonce, target: check.target.id });
+        let to = check.target.address;
+        let ping = Item::Ping { nonce: check.nonce, target: check.target.id };
         // No probe has failed before a sweep, so it must rule out a broken path itself.
         if check.purpose == Purpose::Sweep && check.pings > 1 {
-            let (target, [probe_number, ..]) = (check.target, check.nonce.to_le_bytes());
+            let target = check.target;
+            let [probe_number, ..] = check.nonce.to_le_bytes();
             for _ in 0..self.swim_config.num_indirect_probes.get() {
                 if let Some(&relay) = self.probed.get(self.rng.below(self.probed.len() as u64) as usize)
                     && relay.id != target.id
@@ -132,7 +135,8 @@ impl Gossip {
                 }
             }
             (Purpose::Rival, true) => {
-                let (holder, joiner) = (target.address, self.me().address);
+                let holder = target.address;
+                let joiner = self.me().address;
                 self.out.push(Output::Clone { id: target.id, holder, joiner });
             }
             (Purpose::Rival, false) => self.outbid(now, target.counter),

@@ -183,7 +183,8 @@ impl Gossip {
         }
         let is_listed = self.table.shown(card.id).is_some();
         if let Some(entry) = self.table.entries.get_mut(&card.id).filter(|entry| entry.who.counter <= card.counter) {
-            (entry.left, entry.pruned) = (Some(entry.who.counter), !is_listed);
+            entry.left = Some(entry.who.counter);
+            entry.pruned = !is_listed;
             let down = Life::down(entry.who);
             self.hear(now, down, false);
         }
@@ -199,7 +200,8 @@ impl Gossip {
         for who in std::mem::take(&mut self.probed) {
             self.dismiss(now, who);
         }
-        (self.table, self.events) = (Table::default(), Events::default());
+        self.table = Table::default();
+        self.events = Events::default();
         self.dials.retain(|_, dial| matches!(dial.errand, Errand::Join { .. } | Errand::Keys { .. }));
         self.merges.iter_mut().for_each(|merge| merge.discard());
         self.cluster.remembered.clear();

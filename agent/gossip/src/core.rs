@@ -225,7 +225,8 @@ impl Gossip {
     #[doc(hidden)]
     #[must_use]
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
-        let (own, others) = (self.coordinate()?, self.coordinates.as_ref()?);
+        let own = self.coordinate()?;
+        let others = self.coordinates.as_ref()?;
         Some(if id == self.card.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
     }
 

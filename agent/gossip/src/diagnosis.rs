@@ -163,7 +163,8 @@ impl Inquiry {
     /// The body to send to the member's gossip port over TCP.
     pub fn request(&mut self) -> Vec<u8> {
         let from = Identity { id: Uuid::nil(), counter: 0, address: ([0, 0, 0, 0], 0).into() };
-        let (datacenter, label) = (self.datacenter.clone(), String::new());
+        let datacenter = self.datacenter.clone();
+        let label = String::new();
         let sync = Sync { datacenter, label, from, rows: Vec::new(), event_clock: 0, events: Vec::new() };
         let content = Ask::Sync { target: Uuid::nil(), sync };
         self.seal.close(Kind::Request, &wire::write(&Numbered { number: 1, content }))
@@ -206,7 +207,8 @@ mod tests {
     #[test]
     fn a_refusal_is_kept_until_the_same_member_answers_differently() {
         let member = |port| SocketAddr::from(([10, 0, 0, 1], port));
-        let (silence, refusal) = (JoinError::Dial(DialError::TimedOut), JoinError::Refused(JoinRefused::Key));
+        let silence = JoinError::Dial(DialError::TimedOut);
+        let refusal = JoinError::Refused(JoinRefused::Key);
         let mut symptoms = Symptoms::default();
         for (port, error) in [(1, &silence), (2, &refusal), (3, &refusal), (1, &silence)] {
             symptoms.join_failed(member(port), error.clone());

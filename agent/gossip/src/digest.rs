@@ -32,7 +32,9 @@ pub(super) struct Comparison {
 
 impl Comparison {
     pub(super) const fn note_change(&mut self, now: Instant) {
-        (self.changed, self.others, self.mismatches) = (now, None, 0);
+        self.changed = now;
+        self.others = None;
+        self.mismatches = 0;
     }
 }
 
@@ -89,7 +91,8 @@ impl Gossip {
         *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
         let count = if repairs.0 == own.live { repairs.1 } else { 0 };
         if *mismatches >= needed && count < REPAIRS_MAX {
-            (*mismatches, *repairs) = (0, (own.live, count + 1));
+            *mismatches = 0;
+            *repairs = (own.live, count + 1);
             self.sync(now, with.id, with.address, false);
         }
     }

@@ -60,7 +60,8 @@ impl Gossip {
             return false;
         }
         self.numbered += 1;
-        let (dial, number) = (self.numbered, self.rng.number());
+        let dial = self.numbered;
+        let number = self.rng.number();
         // Keys never travel in plain text.
         let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
         let kind = if let Errand::Join { ticket, .. } = errand { self.kind_of(ticket) } else { JoinKind::Remembered };
@@ -290,7 +291,8 @@ impl Gossip {
     /// emptied data directory. It refuses if it has another cluster, or a `retry_join` of its own.
     fn meet_heir(&mut self, now: Instant, former: Uuid) {
         let (Some(entry), Some(card)) = (self.table.get(former), self.table.cards.get(&former)) else { return };
-        let (with, name) = (entry.who.address, card.name.clone());
+        let with = entry.who.address;
+        let name = card.name.clone();
         let ask = Ask::Heir { name, sync: self.state(now) };
         self.dial(now, with, Errand::Sync { target: former, with, again: true }, ask);
     }

@@ -200,7 +200,8 @@ impl Gossip {
         let joiner = sync.from;
         if joiner.id == self.card.id {
             // This agent itself, perhaps from before it came back from the dead; or a copy of its data directory.
-            let (id, holder) = (joiner.id, self.me().address);
+            let id = joiner.id;
+            let holder = self.me().address;
             return if joiner.address == holder && joiner.counter <= self.me().counter {
                 Reply::Pong { from: self.me(), incarnation: self.incarnation }
             } else {
@@ -236,7 +237,8 @@ impl Gossip {
         let same_id = self.table.get(joiner.id).filter(|entry| entry.is_live()).map(|entry| entry.who);
         let same_name = self.table.named(name).filter(|entry| entry.is_live()).map(|entry| entry.who);
         let holders: Vec<Identity> = same_name.filter(|who| who.id != joiner.id).chain(same_id).collect();
-        let (mut waits, mut silent) = (false, Vec::new());
+        let mut waits = false;
+        let mut silent = Vec::new();
         for holder in holders {
             if holder.address == joiner.address {
                 // Two processes cannot listen at one address, so this holder is gone.
@@ -248,7 +250,9 @@ impl Gossip {
             }
             match self.verdicts.get(&holder).filter(|(at, _)| now.since(*at) < VERDICT) {
                 Some((_, true)) if holder.id == joiner.id => {
-                    let (id, holder, joiner) = (joiner.id, holder.address, joiner.address);
+                    let id = joiner.id;
+                    let holder = holder.address;
+                    let joiner = joiner.address;
                     return Some(Reply::Refused(JoinRefused::Clone { id, holder, joiner }));
                 }
                 Some((_, true)) => return Some(taken(holder.address)),

@@ -178,7 +178,8 @@ pub fn answer(payload: &[u8]) -> Verdict {
 }
 
 pub fn answers() -> Seeds {
-    let (mut first, mut asker) = (pair().0, agent(3));
+    let mut first = pair().0;
+    let mut asker = agent(3);
     let (_, body) = dialled(&mut asker);
     let number = wire::read::<Numbered<Ask>>(&body).expect("our own request").number;
     let sealed = first.seal.close(Kind::Request, &body);
@@ -227,7 +228,8 @@ fn dialled(gossip: &mut Gossip) -> (u64, Vec<u8>) {
 
 /// Two agents that know each other.
 fn pair() -> (Gossip, Gossip) {
-    let (mut first, mut second) = (agent(1), agent(2));
+    let mut first = agent(1);
+    let mut second = agent(2);
     let (dial, body) = dialled(&mut second);
     let body = first.seal.close(Kind::Request, &body);
     let answer = first.request(NOW, &body);

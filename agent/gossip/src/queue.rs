@@ -75,7 +75,8 @@ impl Queue {
 
     /// Offers items, the least sent first, to a packet that takes what it has room for.
     pub(super) fn fill(&mut self, mut take: impl FnMut(&[u8]) -> bool) {
-        let (mut sent, mut misfits) = (Vec::new(), 0);
+        let mut sent = Vec::new();
+        let mut misfits = 0;
         for (_, key) in &self.order {
             if self.items.get(key).is_some_and(|waiting| take(&waiting.bytes)) {
                 sent.push(*key);

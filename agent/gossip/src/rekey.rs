@@ -95,7 +95,8 @@ impl Gossip {
         while rekeying.asked < ASKED_MAX
             && let Some((id, name, address)) = rekeying.waiting.pop()
         {
-            let (by, order) = (self.card.id, rekeying.order.clone());
+            let by = self.card.id;
+            let order = rekeying.order.clone();
             let ask = Ask::Keys { target: id, by, order, trial: rekeying.trial };
             if self.dial(now, address, Errand::Keys { ticket, id, name: name.clone() }, ask) {
                 rekeying.asked += 1;

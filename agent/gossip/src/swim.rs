@@ -165,7 +165,8 @@ impl Gossip {
 
     /// Adds news about members where foca would put its own, which lacks the members that it does not know.
     fn add_news(&mut self, swim: &mut Vec<u8>) {
-        let (room, at) = (self.swim_config.max_packet_size.get(), swim.len());
+        let room = self.swim_config.max_packet_size.get();
+        let at = swim.len();
         swim.extend([0, 0]);
         let mut count = 0_u16;
         self.news.fill(|update| {
@@ -238,7 +239,8 @@ impl Gossip {
     }
 
     fn take_swim(&mut self, now: Instant, swim: Swim, place: Option<Coordinate>, digest: Option<Digest>) {
-        let (me, src) = (self.me(), swim.header.src);
+        let me = self.me();
+        let src = swim.header.src;
         if src.id == me.id {
             return self.rival(now, src);
         }
@@ -440,7 +442,8 @@ impl Gossip {
         }
         let Some(suspicion) = self.suspicions.get_mut(&who.id) else { return };
         let news = suspicion.doubt(from);
-        let (deadline, early) = (suspicion.deadline(), suspicion.early_deadline(self.config.suspicion_min));
+        let deadline = suspicion.deadline();
+        let early = suspicion.early_deadline(self.config.suspicion_min);
         if news {
             let times = self.transmissions();
             let item = Item::Suspect(Doubt { who, incarnation, from });
@@ -513,7 +516,8 @@ impl Gossip {
     /// Ends a suspicion that was not refuted.
     pub(super) fn declare_down(&mut self, now: Instant, id: Uuid) {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
-        let (who, incarnation) = (suspicion.who, suspicion.incarnation);
+        let who = suspicion.who;
+        let incarnation = suspicion.incarnation;
         // An agent that receives nothing misses every refutation, so a verdict that is only its own is not passed on.
         // The other members have the suspicion, and their own timers.
         let is_shared = suspicion.has_doubter_besides(self.card.id);

@@ -85,7 +85,8 @@ pub(super) enum Step {
 /// The order of news about one member (SWIM, section 4.2): the latest start wins; within it, death wins, then the
 /// highest incarnation, and then suspicion over life. foca uses the same order.
 fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
-    let (who, state) = (life.id(), life.state());
+    let who = life.id();
+    let state = life.state();
     let incarnation = if state == State::Down { 0 } else { life.incarnation() };
     (who.counter, who.address, state == State::Down, incarnation, state == State::Suspect)
 }
@@ -131,7 +132,9 @@ impl Table {
             Some(entry) if rank(news) <= rank(&entry.life()) => return None,
             Some(entry) => {
                 let lived = entry.is_live();
-                (entry.who, entry.incarnation, entry.state) = (*news.id(), news.incarnation(), news.state());
+                entry.who = *news.id();
+                entry.incarnation = news.incarnation();
+                entry.state = news.state();
                 entry.unconfirmed = false;
                 if lived && !lives {
                     entry.since = now;

@@ -182,7 +182,8 @@ impl Local {
 
 /// The second keys of all pairs with this first one.
 pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> impl Iterator<Item = &'a Key> + use<'a> {
-    let (from, first) = ((Arc::clone(first), Key::from("")), Arc::clone(first));
+    let from = (Arc::clone(first), Key::from(""));
+    let first = Arc::clone(first);
     pairs.range(from..).take_while(move |(of, _)| *of == first).map(|(_, second)| second)
 }
 

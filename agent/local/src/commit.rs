@@ -28,7 +28,8 @@ impl Local {
                 Ok(())
             }
             Change::RegisterCheck(spec) => {
-                let (id, service) = (spec.id.clone(), spec.service_id.to_string());
+                let id = spec.id.clone();
+                let service = spec.service_id.to_string();
                 if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
                     return Ok(());
                 }

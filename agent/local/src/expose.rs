@@ -118,10 +118,12 @@ impl Local {
         checks: impl Iterator<Item = &'a Key>,
         effects: &mut Vec<Effect>,
     ) -> BTreeMap<Key, u16> {
-        let (range, stored) = (&self.ports.ranges.checks, &self.ports.stored.checks);
+        let range = &self.ports.ranges.checks;
+        let stored = &self.ports.stored.checks;
         let explicit = self.exposure.proxies.values().flat_map(|proxy| &proxy.expose.paths);
         let mut taken: BTreeSet<u16> = explicit.map(|path| path.listener_port).collect();
-        let (mut ports, mut new) = (BTreeMap::new(), Vec::new());
+        let mut ports = BTreeMap::new();
+        let mut new = Vec::new();
         for check in checks.cloned() {
             match self.exposure.ports.get(&check).or_else(|| stored.get(&check)) {
                 Some(&port) if range.contains(&port) && taken.insert(port) => _ = ports.insert(check, port),

@@ -76,7 +76,8 @@ mod tests {
                 "{ports:?}"
             );
         };
-        let (http, metrics) = (named("http", 80, true), named("metrics", 90, false));
+        let http = named("http", 80, true);
+        let metrics = named("metrics", 90, false);
         check(7, &[], Ok(7));
         check(0, &[metrics.clone(), http.clone()], Ok(80));
         check(80, std::slice::from_ref(&http), Ok(80));

@@ -49,7 +49,8 @@ fn record_key() -> RecordKey {
 impl Local {
     /// Sets the ports to assign. Those in these records are kept free, as files are applied before records.
     pub fn set_ports(&mut self, ranges: PortRanges, records: &[(String, Vec<u8>)]) {
-        let (mut stored, mut reserved) = (AssignedPorts::default(), BTreeSet::new());
+        let mut stored = AssignedPorts::default();
+        let mut reserved = BTreeSet::new();
         let own = record_key().name();
         for (_, content) in records.iter().filter(|(name, _)| *name == own || super::sidecar::is_record(name)) {
             match Record::decode(content) {

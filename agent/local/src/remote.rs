@@ -53,7 +53,8 @@ impl Remote {
     }
 
     pub(super) fn checks_of<'a>(&'a self, service: &Key) -> impl Iterator<Item = (&'a Key, &'a Arc<Check>)> + use<'a> {
-        let (from, service) = ((Arc::clone(service), Key::from("")), Arc::clone(service));
+        let from = (Arc::clone(service), Key::from(""));
+        let service = Arc::clone(service);
         self.checks.range(from..).take_while(move |((of, _), _)| *of == service).map(|((_, key), row)| (key, row))
     }
 
@@ -96,7 +97,8 @@ impl Remote {
     }
 
     fn put_check(&mut self, check: Check) {
-        let (service, key) = (check.service_id.folded(), check.id.folded());
+        let service = check.service_id.folded();
+        let key = check.id.folded();
         self.remove_check(&key);
         self.owners.insert(Arc::clone(&key), Arc::clone(&service));
         self.checks.insert((service, key), Arc::new(check));

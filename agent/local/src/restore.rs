@@ -59,7 +59,8 @@ impl Local {
                 continue;
             }
             self.forget_record(RecordKind::Check, &spec.id.folded(), effects);
-            let (id, service) = (spec.id.clone(), spec.service_id.to_string());
+            let id = spec.id.clone();
+            let service = spec.service_id.to_string();
             if !self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::File, effects) {
                 refused.push((id, Refused::NoSuchServiceForCheck(service)));
             }
@@ -109,8 +110,12 @@ impl Local {
     /// those that a configuration file overrides, and those of services that no longer exist, are removed. Called once,
     /// after the first [`Local::define`].
     pub fn restore(&mut self, now: Instant, records: Vec<(String, Vec<u8>)>, effects: &mut Vec<Effect>) {
-        let (mut checks, mut states, mut maintained) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut writes, mut orphans, mut damaged) = (Vec::new(), Vec::new(), false);
+        let mut checks = Vec::new();
+        let mut states = Vec::new();
+        let mut maintained = Vec::new();
+        let mut writes = Vec::new();
+        let mut orphans = Vec::new();
+        let mut damaged = false;
         for (name, content) in records {
             match Record::decode(&content) {
                 Ok(Record::Service { service, token, is_sidecar }) => {
@@ -136,7 +141,8 @@ impl Local {
                 }
             }
         }
-        (self.ports.reserved, self.exposure.is_stale) = (None, true);
+        self.ports.reserved = None;
+        self.exposure.is_stale = true;
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }
@@ -207,7 +213,8 @@ impl Local {
             writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
             return;
         };
-        let (status, output) = (state.status, state.output);
+        let status = state.status;
+        let output = state.output;
         check.critical_since = (status == Status::Critical).then_some(now);
         check.row = Arc::new(lictor_catalog::Check { status, output, ..(*check.row).clone() });
         let row = Arc::clone(&check.row);

@@ -35,7 +35,8 @@ impl Bench {
     /// The next process on the same disk, started `away` later.
     fn restart(&self, away: Duration, options: LocalOptions, services: Vec<ServiceSpec>) -> Self {
         let mut next = Self::with(options);
-        (next.disk, next.now) = (self.disk.clone(), self.now + away);
+        next.disk = self.disk.clone();
+        next.now = self.now + away;
         next.local.set_ports(self.local.ports.ranges.clone(), &Vec::from_iter(next.disk.clone()));
         assert_eq!(next.local.define(next.now, services, Vec::new(), &mut next.effects), []);
         next.local.restore(next.now, next.disk.clone().into_iter().collect(), &mut next.effects);
@@ -254,7 +255,8 @@ fn maintenance_is_a_critical_check_that_survives() {
     bench.apply(Change::ServiceMaintenance("web".into(), Some("later".into()))).unwrap();
     let mut next = bench.restart(SECOND, bench.options(), Vec::new());
     let checks = next.local.view().1;
-    let (node, service) = (&checks["_node_maintenance"], &checks["_service_maintenance:web"]);
+    let node = &checks["_node_maintenance"];
+    let service = &checks["_service_maintenance:web"];
     assert_eq!(
         (node.name.as_str(), node.status, node.kind.as_str()),
         ("Node Maintenance Mode", Status::Critical, "maintenance")
@@ -396,7 +398,8 @@ fn a_check_that_flaps_counts_as_critical_if_that_is_wanted() {
     for (flap_half_life, changes) in [(Duration::ZERO, 60), (half_life, 3)] {
         let mut bench = Bench::with(LocalOptions { flap_half_life, ..LocalOptions::default() });
         bench.apply(lone_check(&json!({"Name": "a", "TTL": "1h", "Status": "passing"}))).unwrap();
-        let (mut last, mut changed) = (Status::Passing, 0);
+        let mut last = Status::Passing;
+        let mut changed = 0;
         for turn in 0..=60 {
             bench.report("a", if turn % 2 == 0 { Status::Passing } else { Status::Critical }, "x");
             let (status, _) = bench.check("a");
@@ -411,7 +414,8 @@ fn a_check_that_flaps_counts_as_critical_if_that_is_wanted() {
 }
 
 fn drain(seconds: Option<u32>) -> Change {
-    let (duration, token) = (seconds.map(|seconds| SECOND * seconds), Secret::default());
+    let duration = seconds.map(|seconds| SECOND * seconds);
+    let token = Secret::default();
     Change::Drain(Drain { service_id: "web".into(), reason: "deploy".to_owned(), duration, min_available: 0, token })
 }
 

@@ -26,7 +26,8 @@ impl Buckets {
 
     /// Returns the whole list after this response. Earlier releases send all instances, without buckets.
     pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, AgentError> {
-        let (rows, is_partial) = (response.json::<Vec<Row>>()?, response.header("x-lictor-partial").is_some());
+        let rows = response.json::<Vec<Row>>()?;
+        let is_partial = response.header("x-lictor-partial").is_some();
         self.0.retain(|number, _| is_partial && !number.is_empty());
         let mut number = String::new();
         for row in rows {

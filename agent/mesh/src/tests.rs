@@ -95,7 +95,8 @@ fn intention(source: &str, precedence: i64, rest: Value) -> Value {
 
 #[test]
 fn the_highest_precedence_decides_and_a_jwt_denies() {
-    let (allow, deny) = (json!({"Action": "allow"}), json!({"Action": "deny"}));
+    let allow = json!({"Action": "allow"});
+    let deny = json!({"Action": "deny"});
     let jwt = json!({"Providers": [{"Name": "okta"}]});
     let list = json!([
         intention("hidden", 6, allow.clone()),
@@ -153,7 +154,8 @@ impl Api {
 
     fn follow(&self) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
         follow(Source::Id("p".to_owned()), move |resource| {
-            let (resource, mut last) = (resource.clone(), None);
+            let resource = resource.clone();
+            let mut last = None;
             stream::poll_fn(move |_| {
                 let request = resource.request();
                 let datacenter = request.query.iter().find(|(key, _)| *key == "dc");
@@ -211,7 +213,8 @@ fn an_extension_that_may_restrict_denies_both_directions() {
 #[test]
 fn a_required_extension_closes_exposed_paths() {
     let exposed = |required: bool| {
-        let (api, path) = (Api::new(), json!({"Path": "/health", "ListenerPort": 1, "LocalPathPort": 2}));
+        let api = Api::new();
+        let path = json!({"Path": "/health", "ListenerPort": 1, "LocalPathPort": 2});
         api.register(json!({
             "Expose": {"Paths": [path]},
             "ExposedChecks": {"Paths": [path]},

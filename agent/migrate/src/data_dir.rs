@@ -70,7 +70,8 @@ fn service(file: &Object<'_>) -> Result<Vec<Write>, BadFile> {
     if service.id.is_empty() || service.name.is_empty() {
         return Err(BadFile::NoId);
     }
-    let (token, is_sidecar) = (file.string("Token")?, file.boolean("LocallyRegisteredAsSidecar")?);
+    let token = file.string("Token")?;
+    let is_sidecar = file.boolean("LocallyRegisteredAsSidecar")?;
     // Consul makes these checks at each start, and then deletes their files.
     let mut writes = if is_sidecar { records::sidecar_checks(&service, &token)? } else { Vec::new() };
     writes.insert(0, records::registration(service, token, is_sidecar));
@@ -80,7 +81,8 @@ fn service(file: &Object<'_>) -> Result<Vec<Write>, BadFile> {
 /// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.
 fn check(file: &Object<'_>) -> Result<Write, BadFile> {
     let row = file.object("Check")?.ok_or(BadFile::NoId)?;
-    let (id, service_id) = (CheckId::from(id(&row)?), row.string("ServiceID")?);
+    let id = CheckId::from(id(&row)?);
+    let service_id = row.string("ServiceID")?;
     let Some(definition) = file.get("ChkType") else {
         if id == CheckId::maintenance_of(&service_id) {
             return Ok(records::maintenance(&service_id, &row.string("Notes")?));

@@ -52,7 +52,8 @@ impl Report {
         let Reason { skipped, subject, text } = reason;
         let known = self.notes.iter().position(|note| note.subject == subject && note.reason == text);
         let at = known.unwrap_or_else(|| {
-            let (subject, reason) = (subject.to_owned(), text.to_owned());
+            let subject = subject.to_owned();
+            let reason = text.to_owned();
             self.notes.push(Note { skipped, subject, reason, ..Note::default() });
             self.notes.len() - 1
         });

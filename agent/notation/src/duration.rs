@@ -76,7 +76,8 @@ pub fn format_duration(span: Duration) -> String {
         1_000..1_000_000 => format!("{}µs", decimal(1_000)),
         1_000_000..1_000_000_000 => format!("{}ms", decimal(1_000_000)),
         _ => {
-            let (hours, minutes) = (span.as_secs() / 3600, span.as_secs() / 60 % 60);
+            let hours = span.as_secs() / 3600;
+            let minutes = span.as_secs() / 60 % 60;
             let seconds = Duration::new(span.as_secs() % 60, span.subsec_nanos());
             let mut text = String::new();
             if hours > 0 {

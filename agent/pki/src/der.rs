@@ -5,7 +5,8 @@ use x509_parser::asn1_rs::{Any, FromDer as _};
 /// The encoded elements of one constructed value.
 pub(crate) fn elements(value: &[u8]) -> Option<Vec<&[u8]>> {
     let ([], parsed) = Any::from_der(value).ok()? else { return None };
-    let (mut input, mut elements) = (parsed.data, Vec::new());
+    let mut input = parsed.data;
+    let mut elements = Vec::new();
     while !input.is_empty() {
         let (rest, _) = Any::from_der(input).ok()?;
         elements.push(input.strip_suffix(rest)?);

@@ -134,7 +134,8 @@ impl Issuer {
         else {
             return None;
         };
-        let (subject, key) = (subject.unwrap_or(own_subject), key.unwrap_or(own_key));
+        let subject = subject.unwrap_or(own_subject);
+        let key = key.unwrap_or(own_key);
         let body = der::sequence(&[&[version, serial, &algorithm, &self.name, validity, subject, key], rest].concat());
         let signature = signer.sign(&body).ok()?;
         let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));

@@ -19,7 +19,8 @@ struct Holder {
 fn issue(name: &str, issuer: Option<&Holder>, change: impl FnOnce(&mut CertificateParams)) -> Holder {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
+    params.not_before = date_time_ymd(2020, 1, 1);
+    params.not_after = date_time_ymd(2021, 1, 1);
     change(&mut params);
     let key = KeyPair::generate().unwrap();
     let certificate = match issuer {
@@ -131,7 +132,8 @@ fn keys_are_identified() {
     assert_eq!(block("CERTIFICATE").unwrap_err(), KeyError::Missing);
     assert_eq!(block("ENCRYPTED PRIVATE KEY").unwrap_err(), KeyError::Encrypted);
     assert_eq!(block("PRIVATE KEY").unwrap_err(), KeyError::Unsupported);
-    let (one, other) = (issue("a", None, ca), issue("a", None, ca));
+    let one = issue("a", None, ca);
+    let other = issue("a", None, ca);
     assert_eq!(Issuer::new(&one.certificate, &other.key).unwrap_err(), IssueError::KeyMismatch);
 }
 

@@ -178,7 +178,8 @@ pub(crate) async fn start(
     let keys = (keys, options.gossip_plaintext());
     let mut gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
     gossip.remember(now, remembered.lineage, remembered.addresses.clone(), remembered.history.clone());
-    let (cluster, engine) = (role.as_ref().and_then(Role::cluster), role.as_ref().map(|role| role.tags().engine));
+    let cluster = role.as_ref().and_then(Role::cluster);
+    let engine = role.as_ref().map(|role| role.tags().engine);
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
     let state = state(options.clone(), &wan_config);
     let wan = Wan::open(&mut agent, &facts, wan_config, keys, (starts, rng.split(), now))?;
@@ -188,8 +189,11 @@ pub(crate) async fn start(
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(|error| no_thread(&error))?;
     client.introduce(|hello| hello.cluster = cluster);
     engine.into_iter().for_each(|engine| client.sign(engine));
-    let (own, waiting, passing) = (Arc::clone(&handle), Arc::clone(&hub), Arc::clone(&client));
-    let ((sender, reloads), written) = (channel(RELOADS_MAX), (tokens, Audit::open(&config.audit)?));
+    let own = Arc::clone(&handle);
+    let waiting = Arc::clone(&hub);
+    let passing = Arc::clone(&client);
+    let (sender, reloads) = channel(RELOADS_MAX);
+    let written = (tokens, Audit::open(&config.audit)?);
     let dispatcher =
         Arc::new(Dispatcher::with_state((state, own), waiting, passing, monitor, rng.split(), sender, written));
     let live = Live::with_options(&dispatcher, config, options, log_level, tls)?;
@@ -306,7 +310,9 @@ fn start_core(
     handle: &Arc<Handle>,
     endings: UnboundedSender<Ending>,
 ) -> Result<JoinHandle<()>, String> {
-    let (handle, runtime, guard) = (Arc::clone(handle), tokio::runtime::Handle::current(), Guard(endings));
+    let handle = Arc::clone(handle);
+    let runtime = tokio::runtime::Handle::current();
+    let guard = Guard(endings);
     let run = move || {
         // After a panic here the listeners would serve stale data for ever.
         let _guard = guard;
@@ -449,10 +455,12 @@ fn start_tasks(
     tasks.spawn(manager::ready_without_join());
     dispatcher.state.servers().history().clone_from(&remembered.history);
     for task in Task::all(config) {
-        let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
+        let host = Arc::clone(dispatcher);
+        let tls = Arc::clone(tls);
         match task {
             Task::Join => {
-                let (remembered, endings) = (remembered.addresses.clone(), endings.clone());
+                let remembered = remembered.addresses.clone();
+                let endings = endings.clone();
                 tasks.spawn(async move {
                     drop(endings.send(Ending::Fatal(join::run(&*host, remembered, manager::ready).await)))
                 })
@@ -522,7 +530,8 @@ fn serve(
     let settings = Arc::clone(&live.dns);
     let dns = Arc::new(lictor_dns::server::Server::new(move || settings.load_full(), rows));
     for sockets in dns_sockets {
-        let (dns, tls) = (Arc::clone(&dns), Arc::clone(&live.tls));
+        let dns = Arc::clone(&dns);
+        let tls = Arc::clone(&live.tls);
         tasks.spawn(async move {
             let admit = move |stream| Arc::clone(&tls).admit_client(stream);
             if let Err(error) = dns.serve(sockets, admit, std::future::pending()).await {

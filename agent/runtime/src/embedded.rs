@@ -42,7 +42,8 @@ impl EmbeddedAgent {
         sources: Box<dyn Configured + Send>,
         log: (Arc<Monitor>, SetLevel),
     ) -> io::Result<Self> {
-        let ((states, state), (stop, stop_requested)) = (watch::channel(State::Starting), oneshot::channel());
+        let (states, state) = watch::channel(State::Starting);
+        let (stop, stop_requested) = oneshot::channel();
         let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
             let result = crate::new_runtime().and_then(|runtime| {
                 let result = runtime.block_on(run(Started::new(config, sources, log), &states, stop_requested));

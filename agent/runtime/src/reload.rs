@@ -142,8 +142,12 @@ impl Live {
         sent.map_err(|_full| "the agent is too busy to take the TLS settings: try again".to_owned())?;
         // The domains are part of every name in use; like the node's name they stay until the next start.
         let old = self.dns.load();
-        let (domain, alt_domain, node) = (old.domain.clone(), old.alt_domain.clone(), old.node.clone());
-        let (datacenter, cookies, ages) = (old.datacenter.clone(), old.cookies.clone(), Arc::clone(&old.ages));
+        let domain = old.domain.clone();
+        let alt_domain = old.alt_domain.clone();
+        let node = old.node.clone();
+        let datacenter = old.datacenter.clone();
+        let cookies = old.cookies.clone();
+        let ages = Arc::clone(&old.ages);
         let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
         self.dns.store(Arc::new(lictor_dns::Settings { domain, alt_domain, node, datacenter, cookies, ages, ..new }));
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));

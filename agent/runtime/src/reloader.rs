@@ -32,7 +32,8 @@ pub(super) struct Reloader {
 
 impl Reloader {
     pub(super) fn new(config: &Resolved, sources: Box<dyn Configured>) -> Self {
-        let (paths, digests) = (config.config_paths.clone(), digests(&config.tls));
+        let paths = config.config_paths.clone();
+        let digests = digests(&config.tls);
         Self {
             sources,
             files: fingerprint(&paths),

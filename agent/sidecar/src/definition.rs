@@ -241,7 +241,8 @@ impl Fields {
         let mut sidecar = Self::of(connect.take("SidecarService"));
         let mut proxy = Self::of(sidecar.take("Proxy"));
         for UpstreamSpec { service, listen, datacenter, .. } in &options.upstreams {
-            let (address, port) = (listen.ip().to_string(), listen.port());
+            let address = listen.ip().to_string();
+            let port = listen.port();
             let mut upstream = json!({"DestinationName": service, "LocalBindAddress": address, "LocalBindPort": port});
             if let Some(name) = datacenter {
                 upstream["Datacenter"] = name.as_str().into();
@@ -283,7 +284,8 @@ mod tests {
     use super::*;
 
     fn options(name: &str, port: u16) -> ServiceOptions {
-        let (name, port) = (Some(name.to_owned()), Some(port));
+        let name = Some(name.to_owned());
+        let port = Some(port);
         ServiceOptions { name, port, check_interval: Duration::from_secs(2), ..ServiceOptions::default() }
     }
 

@@ -79,7 +79,8 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
 /// are answered by the leader, so that an older list never replaces a newer one.
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
-    let (spec, catalog) = (&upstream.spec, || upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner));
+    let spec = &upstream.spec;
+    let catalog = || upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner);
     let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));

@@ -80,7 +80,8 @@ impl Sidecar {
     pub async fn run<A: Agent>(&self, agent: &A, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit, self.proxy.options.stop_signal)?;
-        let (settings, preferred) = (&self.settings, self.proxy.preferred_upstreams());
+        let settings = &self.settings;
+        let preferred = self.proxy.preferred_upstreams();
         let is_reachable = Cell::new(settings.mesh.is_none());
         let mut registration =
             settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));

@@ -180,7 +180,8 @@ impl<'a, A: Agent> Registration<'a, A> {
         if self.is_current {
             return Ok(());
         }
-        (self.is_current, self.is_healthy) = (true, None);
+        self.is_current = true;
+        self.is_healthy = None;
         tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
         Ok(())
     }

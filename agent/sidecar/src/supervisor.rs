@@ -118,9 +118,11 @@ impl Supervisor<'_, '_> {
     }
 
     async fn run_program(&mut self, program: &Program) -> Result<u8, Error> {
-        let (mut backoff, mut rng) = (RESTART_BACKOFF, Rng::new(clock::now().0));
+        let mut backoff = RESTART_BACKOFF;
+        let mut rng = Rng::new(clock::now().0);
         loop {
-            let (mut child, started) = (program.start(self.settings.grace)?, clock::now());
+            let mut child = program.start(self.settings.grace)?;
+            let started = clock::now();
             self.phase.send_replace(Phase::Serving);
             let (code, shutdown) = self.wait(&mut child).await?;
             let has_port = self.settings.service.as_ref().is_some_and(|service| service.port != 0);

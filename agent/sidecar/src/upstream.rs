@@ -126,11 +126,14 @@ impl Upstream {
     pub(crate) fn update(&self, listing: Listing) {
         let mut state = self.state();
         let before = (state.index != 0).then(|| (state.balancer.values().len(), state.has_healthy));
-        (state.index, state.is_current, state.absence) = (listing.index, true, listing.absence());
+        state.index = listing.index;
+        state.is_current = true;
+        state.absence = listing.absence();
         state.has_healthy = listing.instances.len() > listing.retained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.options, self.tls.clone()));
         state.balancer.update(clock::now(), listing.instances, create);
-        let (count, has_healthy) = (state.balancer.values().len(), state.has_healthy);
+        let count = state.balancer.values().len();
+        let has_healthy = state.has_healthy;
         drop(state);
         if before != Some((count, has_healthy)) {
             tracing::info!(upstream = %self.spec, count, retained = Some(listing.retained).filter(|count| *count > 0), "healthy instances");
@@ -165,7 +168,8 @@ impl Upstream {
 
     /// Whether the caller should try it before its failover targets. While it is suspended, few callers do.
     pub(crate) fn admits(&self) -> bool {
-        let (now, mut state) = (clock::now(), self.state());
+        let now = clock::now();
+        let mut state = self.state();
         let Some(probe_at) = &mut state.probe_at else { return true };
         let is_due = now >= *probe_at;
         if is_due {
@@ -176,7 +180,8 @@ impl Upstream {
 
     /// Chooses the instance for a first attempt.
     pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstance> {
-        let (now, mut state) = (clock::now(), self.state());
+        let now = clock::now();
+        let mut state = self.state();
         if state.counters.active >= self.active_max {
             return Err(NoInstance::Limit(self.active_max));
         }
@@ -186,7 +191,8 @@ impl Upstream {
 
     /// Chooses the instance for another attempt, if one is allowed.
     pub(crate) fn retry(self: &Arc<Self>, tried: &[MemberId], delivery: Delivery) -> Option<Lease> {
-        let (now, mut state) = (clock::now(), self.state());
+        let now = clock::now();
+        let mut state = self.state();
         if tried.len() >= ATTEMPTS_MAX {
             return None;
         }
@@ -294,7 +300,8 @@ impl Lease {
             return;
         }
         let now = clock::now();
-        let (waited, is_first) = (now.since(self.started), self.progress == Progress::Waiting);
+        let waited = now.since(self.started);
+        let is_first = self.progress == Progress::Waiting;
         let outcome = outcome(waited);
         self.progress = match outcome {
             Outcome::Started(_) => Progress::Streaming,
@@ -310,7 +317,8 @@ impl Lease {
         let ejected = state.balancer.report(now, self.id, outcome);
         state.counters.record(outcome, is_first.then_some(waited), ejected);
         if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Error) {
-            (state.probe_at, state.unserved) = (None, 0);
+            state.probe_at = None;
+            state.unserved = 0;
         }
         drop(state);
         if ejected {
@@ -326,8 +334,9 @@ impl Drop for Lease {
         }
         self.report(Outcome::Abandoned);
         if let (Some(Access { request, status }), Progress::Ended(result)) = (self.access.as_deref(), self.progress) {
-            let (upstream, instance, ms) =
-                (&self.upstream.spec, &self.endpoint.address, clock::now().since(self.started).as_millis());
+            let upstream = &self.upstream.spec;
+            let instance = &self.endpoint.address;
+            let ms = clock::now().since(self.started).as_millis();
             tracing::info!(%upstream, %instance, request, status, result, ms, "access");
         }
         let mut state = self.upstream.state();

@@ -77,12 +77,15 @@ impl World {
 }
 
 fn live(algorithm: Algorithm, seed: u64, timeouts: u64) {
-    let (mut world, mut dead) = (World::ageing(algorithm, seed, 3), Vec::new());
-    let (fleet, context) = (world.nodes.len(), format!("{algorithm}, seed {seed}"));
+    let mut world = World::ageing(algorithm, seed, 3);
+    let mut dead = Vec::new();
+    let fleet = world.nodes.len();
+    let context = format!("{algorithm}, seed {seed}");
     while world.now < timeouts * TIMEOUT {
         let client = 3 + world.rng.below(CLIENTS as u64) as usize;
         dead.push((world.replace_machine(client, dead.len() as u32), world.now));
-        let (any, leader) = (world.rng.below(fleet as u64) as usize, world.leader().unwrap_or(0));
+        let any = world.rng.below(fleet as u64) as usize;
+        let leader = world.leader().unwrap_or(0);
         world.call(any, Method::Put, "/v1/acl/token", r#"{"ExpirationTTL": "1m"}"#);
         world.run(5 * SECOND);
         match world.rng.below(16) {

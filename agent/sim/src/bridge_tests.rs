@@ -123,7 +123,8 @@ impl Move {
         (0..3).for_each(|server| self.lictor.poll_woken(server));
         self.lictor.run(10 * MS);
         if self.is_writing && self.rng.below(10) == 0 {
-            let (node, key) = (self.rng.below(5) as usize, format!("k{}", self.writes.len() / 2));
+            let node = self.rng.below(5) as usize;
+            let key = format!("k{}", self.writes.len() / 2);
             let at_consul = CLIENTS.contains(&node) && self.consul.process(node).is_some();
             let world = if at_consul { &mut self.consul } else { &mut self.lictor };
             let value = world.history.len().to_string();
@@ -169,8 +170,8 @@ impl Move {
 
     fn await_mirror(&mut self, client: usize, in_consul: bool) {
         self.until("a mirror", |this| {
-            let (store, name) =
-                (store(if in_consul { &this.consul } else { &this.lictor }), &this.lictor.nodes[client].name);
+            let store = store(if in_consul { &this.consul } else { &this.lictor });
+            let name = &this.lictor.nodes[client].name;
             store.node(name).is_some_and(|node| node.is_mirror()) && store.service(name, "web").is_some()
         });
     }
@@ -188,7 +189,8 @@ impl Move {
     fn start(seed: u64) -> Self {
         SENT.take();
         let setup = Setup::new([Algorithm::Raft, Algorithm::Paxos][seed as usize % 2], seed, 3, 2);
-        let (mut consul, mut lictor) = (World::started(setup.clone()), World::new(setup));
+        let mut consul = World::started(setup.clone());
+        let mut lictor = World::new(setup);
         (0..3).for_each(|server| lictor.start(server));
         CLIENTS
             .iter()
@@ -271,7 +273,8 @@ fn a_move_under_faults_loses_no_write_and_no_lock() {
         all.is_writing = false;
         all.run(15 * SECOND);
 
-        let (store, mut winners) = (store(&all.lictor), BTreeMap::new());
+        let store = store(&all.lictor);
+        let mut winners = BTreeMap::new();
         assert!(!store.defers_to_consul(), "{:?}", all.request(3, Get, BRIDGE, &Value::Null));
         assert_eq!(store.key("lock").unwrap().entry().session, session.parse().ok());
         for (at_consul, key, operation) in &all.writes {

@@ -107,9 +107,11 @@ impl Discovery {
 
     /// What `read` returns for the catalog over time, in order.
     pub(super) fn timeline<T: PartialEq>(&self, read: impl Fn(&Store) -> T) -> Vec<Period<T>> {
-        let (mut periods, mut replaced): (Vec<Period<T>>, _) = (Vec::new(), u64::MAX);
+        let mut periods: Vec<Period<T>> = Vec::new();
+        let mut replaced = u64::MAX;
         for (published, store) in self.states.values().rev() {
-            let (value, from) = (read(store), replaced.min(*published));
+            let value = read(store);
+            let from = replaced.min(*published);
             match periods.last_mut().filter(|later| later.value == value) {
                 Some(later) => later.from = from,
                 None => periods.push(Period { value, from, until: replaced }),

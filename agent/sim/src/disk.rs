@@ -234,7 +234,8 @@ impl StorageBackend for Mounted {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut image = self.image()?;
-        let (length, space) = (place(len)?, image.space);
+        let length = place(len)?;
+        let space = image.space;
         let file = image.file(self.segment)?;
         if space != Space::Free && length > file.bytes().len() {
             return Err(io::ErrorKind::StorageFull.into());
@@ -258,7 +259,8 @@ impl StorageBackend for Mounted {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut image = self.image()?;
-        let (start, space) = (place(offset)?, image.space);
+        let start = place(offset)?;
+        let space = image.space;
         let file = image.file(self.segment)?;
         let fitting = match space {
             Space::Free => data.len(),

@@ -212,7 +212,8 @@ impl World {
         if state.is_none() && process.unreachable.contains(&to) {
             return;
         }
-        let (from, hello) = (process.engine.unwrap_or_default(), process.hello.clone());
+        let from = process.engine.unwrap_or_default();
+        let hello = process.hello.clone();
         let target = self.nodes.iter().position(|other| other.ip == address.ip()).filter(|target| {
             let theirs = self.nodes[*target].process.as_ref().map(|theirs| &theirs.hello);
             let open = self.net.reaches(node, *target) && self.net.reaches(*target, node);

@@ -115,7 +115,8 @@ impl Storm {
     }
 
     fn strike_down(&mut self, node: usize, words: &str) {
-        let (power, wait) = (self.rng.below(2) == 0, self.a_while());
+        let power = self.rng.below(2) == 0;
+        let wait = self.a_while();
         let how = if power { "loses power" } else { "is killed" };
         self.note(format!("{words} {node} {how}, back after {} ms", wait / MS));
         self.world.crash(node, power);
@@ -164,7 +165,8 @@ fn isolate(storm: &mut Storm) -> bool {
 }
 
 fn split(storm: &mut Storm) -> bool {
-    let (mut left, mut right) = (Vec::new(), Vec::new());
+    let mut left = Vec::new();
+    let mut right = Vec::new();
     for node in 0..storm.world.nodes.len() {
         if storm.rng.below(2) == 0 { left.push(node) } else { right.push(node) }
     }
@@ -343,7 +345,8 @@ fn server_leaves(storm: &mut Storm) -> bool {
 
 fn server_wiped(storm: &mut Storm) -> bool {
     let Some(node) = storm.running(true).filter(|_| storm.sound()) else { return false };
-    let (whole, wait) = (storm.rng.below(2) == 0, storm.a_while());
+    let whole = storm.rng.below(2) == 0;
+    let wait = storm.a_while();
     let what = if whole { "directory" } else { "log" };
     storm.note(format!("server {node} is killed and comes back with an empty {what} after {} ms", wait / MS));
     storm.world.crash(node, true);

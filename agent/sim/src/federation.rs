@@ -45,7 +45,8 @@ pub(super) fn name(datacenter: usize) -> String {
 impl Node {
     pub(super) fn federate(&self, config: &mut Resolved) {
         let Some(datacenter) = self.datacenter else { return };
-        (config.datacenter, config.primary_datacenter) = (name(datacenter), name(self.primary));
+        config.datacenter = name(datacenter);
+        config.primary_datacenter = name(self.primary);
         config.acl.tokens.replication = Secret::from(Token::Management.secret());
     }
 
@@ -63,13 +64,15 @@ impl World {
     /// Running datacenters, each of the size in `setup`, with the tokens of all their nodes and services.
     #[doc(hidden)]
     pub fn federated(setup: Setup, datacenters: usize) -> Self {
-        let (servers, size) = (setup.servers, setup.servers + setup.clients);
+        let servers = setup.servers;
+        let size = setup.servers + setup.clients;
         let mut world = Self::new(Setup { servers: 0, clients: 0, ..setup });
         for at in 0..datacenters * size {
             let is_server = at % size < servers;
             let mut node =
                 super::world::machine(&world.setup, at, is_server, if is_server { servers } else { 0 }, &mut world.rng);
-            (node.datacenter, node.varies_dns) = (Some(at / size), false);
+            node.datacenter = Some(at / size);
+            node.varies_dns = false;
             world.nodes.push(node);
         }
         world.start_production();
@@ -125,7 +128,8 @@ impl World {
         task: impl FnOnce(Arc<Desk>) -> F,
     ) -> Option<T> {
         let result = Arc::new(Mutex::new(None));
-        let (slot, task) = (Arc::clone(&result), task(Arc::clone(&self.process(node)?.desk)));
+        let slot = Arc::clone(&result);
+        let task = task(Arc::clone(&self.process(node)?.desk));
         self.spawn_own(node, async move |_| {
             let output = task.await;
             *lock(&slot) = Some(output);
@@ -148,10 +152,11 @@ impl World {
 
     /// Queues a message on its link, and returns the time until its end has been sent, in ns.
     pub(super) fn transfer_time(&mut self, from: usize, to: usize, size: usize) -> u64 {
-        let (from, to) = (self.nodes[from].datacenter, self.nodes[to].datacenter);
+        let from = self.nodes[from].datacenter;
+        let to = self.nodes[to].datacenter;
         let Some(bandwidth) = self.links.bandwidth.filter(|_| from != to) else { return 0 };
-        let (time, idle_at) =
-            (|size: usize| size as u64 * SECOND / bandwidth, self.links.idle_at.entry((from, to)).or_default());
+        let time = |size: usize| size as u64 * SECOND / bandwidth;
+        let idle_at = self.links.idle_at.entry((from, to)).or_default();
         let queued = idle_at.saturating_sub(self.now);
         *idle_at = self.now + queued + time(size);
         time(size) + if size < LARGE { queued.min(time(LARGE)) } else { queued }

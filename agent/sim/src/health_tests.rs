@@ -108,7 +108,8 @@ impl World {
 #[test]
 fn answers_keep_the_minimum_and_nothing_is_deregistered() {
     each_seed(1, |algorithm, seed| {
-        let (mut world, mut rng) = (cluster(algorithm, seed, false), Rng::new(seed));
+        let mut world = cluster(algorithm, seed, false);
+        let mut rng = Rng::new(seed);
         CLIENTS.for_each(|node| assert_eq!(world.resolve(node, "web").0, Some(6)));
         // Four fail all along, and the others flap.
         CLIENTS.for_each(|node| world.serve_web(node, Endpoint::Status(503)));
@@ -144,7 +145,8 @@ fn answers_keep_the_minimum_and_nothing_is_deregistered() {
 #[test]
 fn one_isolated_monitor_changes_nothing_and_a_majority_does() {
     each_seed(1, |algorithm, seed| {
-        let (mut world, mut rng) = (cluster(algorithm, seed, true), Rng::new(seed));
+        let mut world = cluster(algorithm, seed, true);
+        let mut rng = Rng::new(seed);
         let check = json!({"Name": "up", "ServiceID": "web", "Status": "passing", "Definition": {"TCP": EXTERNAL, "Interval": "2s"}});
         let node = json!({"Node": "ext", "Address": "10.8.0.1", "NodeMeta": {"external-node": "true"}, "Service": {"Service": "web"}, "Check": check});
         world.manage(Method::Put, "/v1/catalog/register", &node.to_string());

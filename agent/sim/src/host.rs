@@ -138,8 +138,11 @@ impl Desk {
     /// Updates what tasks see of the process.
     pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
         let mut turn = self.turn();
-        (turn.now, turn.unix_ms, turn.cluster) = (now, unix_ms, process.hello.cluster);
-        (turn.view, turn.local) = (Arc::clone(&process.view), Arc::clone(&process.local));
+        turn.now = now;
+        turn.unix_ms = unix_ms;
+        turn.cluster = process.hello.cluster;
+        turn.view = Arc::clone(&process.view);
+        turn.local = Arc::clone(&process.local);
     }
 
     /// Called when the leader, its readiness or the known servers have changed.

@@ -67,8 +67,8 @@ impl Network {
         let mut world =
             World::new(Setup { hash_every: u64::MAX, ..Setup::new(algorithm, seed, 3 * clusters, clients) });
         world.nodes.iter_mut().for_each(|node| (node.expect, node.varies_dns) = (node.expect.min(3), false));
-        let (homes, context) =
-            ((0..world.nodes.len()).map(|node| node % clusters).collect(), format!("{algorithm}, seed {seed}"));
+        let homes = (0..world.nodes.len()).map(|node| node % clusters).collect();
+        let context = format!("{algorithm}, seed {seed}");
         let mut network = Self { world, homes, moving: None, reads: Vec::new(), lookups: Arc::default(), context };
         network.update_names();
         network.start_all();
@@ -115,7 +115,8 @@ impl Network {
     }
 
     fn look_up(&mut self, node: usize) {
-        let (lookups, home) = (Arc::clone(&self.lookups), self.homes[node]);
+        let lookups = Arc::clone(&self.lookups);
+        let home = self.homes[node];
         self.world.spawn_own(node, async move |desk| {
             let found = dns::look_up(desk, "db").await.into_iter().flatten();
             lookups.lock().unwrap().extend(found.map(|(_, port)| (home, port)));
@@ -158,7 +159,8 @@ impl Network {
     /// A machine that lists other live servers than its own, or is not healthy in exactly its own catalog.
     fn absent(&self) -> Option<usize> {
         (0..self.homes.len()).find(|node| {
-            let (home, id) = (self.homes[*node], self.world.nodes[*node].id);
+            let home = self.homes[*node];
+            let id = self.world.nodes[*node].id;
             let members = self.world.process(*node).into_iter().flat_map(|process| process.local.members.iter());
             let listed: BTreeSet<_> =
                 members.filter(|one| one.is_live() && one.is_server()).map(|one| one.address).collect();
@@ -238,7 +240,8 @@ impl Network {
 
     /// With their data or without, and to new addresses or not. They remember no member.
     fn move_servers(&mut self) {
-        let (cluster, variant) = (self.below(2), self.below(3));
+        let cluster = self.below(2);
+        let variant = self.below(3);
         for server in self.servers(cluster) {
             self.world.crash(server, true);
             self.world.nodes[server].peers.clear();
@@ -267,8 +270,8 @@ impl Network {
             assert_eq!(reply.status, 200, "{}: {path}", network.context);
             (0..40).for_each(|_| network.step());
             for end in ends {
-                let (process, now) =
-                    (network.world.process(end).unwrap(), network.world.nodes[end].local_now(network.world.now));
+                let process = network.world.process(end).unwrap();
+                let now = network.world.nodes[end].local_now(network.world.now);
                 let is_reported = process
                     .desk
                     .state
@@ -352,7 +355,8 @@ impl Network {
 #[test]
 fn two_clusters_stay_apart_and_every_agent_returns() {
     each_seed(2, |algorithm, seed| {
-        let (mut network, mut faults) = (Network::new(algorithm, seed, 2, 6), FAULTS);
+        let mut network = Network::new(algorithm, seed, 2, 6);
+        let mut faults = FAULTS;
         network.world.rng.shuffle(&mut faults);
         for (name, fault) in faults {
             network.context = format!("{algorithm}, seed {seed}, {name}");

@@ -60,14 +60,17 @@ impl Token {
 
     /// The body of a request that creates it with these fields.
     pub(super) fn definition(self, mut fields: Value) -> String {
-        (fields["SecretID"], fields["AccessorID"]) = (self.secret().into(), self.accessor().to_string().into());
+        fields["SecretID"] = self.secret().into();
+        fields["AccessorID"] = self.accessor().to_string().into();
         fields.to_string()
     }
 }
 
 /// What all nodes have in common, with a service that is defined in a file.
 static CONFIG: LazyLock<Resolved> = LazyLock::new(|| {
-    let (dns, db, ttl) = (Token::Dns.secret(), Token::of_service("db").secret(), TOKEN_TTL.as_secs());
+    let dns = Token::Dns.secret();
+    let db = Token::of_service("db").secret();
+    let ttl = TOKEN_TTL.as_secs();
     config::of(&format!(
         r#"data_dir = "/" bind_addr = "127.0.0.1" connect {{ enabled = true }}
         acl {{ enabled = true default_policy = "deny" token_ttl = "{ttl}s" tokens {{ dns = "{dns}" }} }}
@@ -86,7 +89,8 @@ pub(super) fn config(node: usize, server: bool) -> Resolved {
     config.tls.rpc.verify_incoming = server;
     config.acl.tokens.agent = Secret::from(if server { Token::Servers } else { Token::Agent(node) }.secret());
     if server {
-        (config.acl.initial_management, config.acl.create_tokens) = (Secret::from(Token::Management.secret()), true);
+        config.acl.initial_management = Secret::from(Token::Management.secret());
+        config.acl.create_tokens = true;
     } else if node.is_multiple_of(5) {
         config.acl.down = DownPolicy::Deny;
     }

@@ -142,7 +142,9 @@ fn only_an_index_above_the_leaders_gets_an_older_result() {
 
 #[test]
 fn a_cached_read_is_kept_current_and_outlasts_the_servers_within_its_limits() {
-    let (mut world, token, target) = (cluster(0), Token::of_service("web"), format!("{WEB}&cached"));
+    let mut world = cluster(0);
+    let token = Token::of_service("web");
+    let target = format!("{WEB}&cached");
     for node in [CLIENT, STRICT_CLIENT] {
         assert_eq!(world.read(node, token, &target, "").header("x-cache"), Some("MISS"));
         assert_eq!(world.read(node, token, &target, "").header("x-cache"), Some("HIT"));
@@ -175,7 +177,8 @@ fn a_cached_read_is_kept_current_and_outlasts_the_servers_within_its_limits() {
 
 #[test]
 fn a_deleted_or_expired_token_gets_no_cached_response() {
-    let (mut world, target) = (cluster(1), format!("{WEB}&cached"));
+    let mut world = cluster(1);
+    let target = format!("{WEB}&cached");
     let tokens = [Token::of_service("web"), Token::Expiring];
     assert_eq!(tokens.map(|token| rows(&world.read(CLIENT, token, &target, ""))), [Some(1), Some(0)]);
     world.manage(Method::Delete, &format!("/v1/acl/token/{}", tokens[0].accessor()), "");
@@ -246,7 +249,8 @@ fn the_dns_of_a_server_honours_its_token_and_max_stale() {
 
 #[test]
 fn the_certificate_of_a_service_is_replaced_after_a_rotation() {
-    let (mut world, token) = (cluster(1), Token::of_service("web"));
+    let mut world = cluster(1);
+    let token = Token::of_service("web");
     let signer = |reply: &Reply| serde_json::from_slice::<Value>(&reply.body).unwrap()["SerialNumber"].clone();
     let old = world.read(CLIENT, token, "/v1/agent/connect/ca/leaf/web", "");
     world.rotate_root(world.leader().unwrap());

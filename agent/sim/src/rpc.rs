@@ -54,7 +54,8 @@ impl World {
         let way = self.way(node, target) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
         let size = if let Request::Unary { body, .. } = &request { body.len() } else { 0 };
         let way = way + target.map_or(0, |target| self.transfer_time(node, target, size));
-        let (now, life) = (self.now, self.nodes[node].life);
+        let now = self.now;
+        let life = self.nodes[node].life;
         // Across a partition a new connection fails, while TCP repeats a request on an existing one.
         let stood = self.rng.below(2) == 0;
         let is_remote = matches!(request, Request::Unary { path, .. } if wan::is_remote(path));
@@ -89,7 +90,8 @@ impl World {
     pub(super) fn resend(&mut self, node: usize, id: u64, request: Request) {
         let Some((to, life)) = self.peer(node, id) else { return };
         if self.net.reaches(node, to) {
-            let (way, asker) = (self.net.way(&mut self.rng), Asker { node, life: self.nodes[node].life, id });
+            let way = self.net.way(&mut self.rng);
+            let asker = Asker { node, life: self.nodes[node].life, id };
             self.at_life(self.now + way, to, life, Happening::Asked { asker, request });
         } else {
             self.at(self.now + RESEND, node, Happening::Resend { id, request });
@@ -116,7 +118,8 @@ impl World {
         if !self.nodes[node].server {
             return self.refused(node, asker);
         }
-        let (origin, caller) = (Origin::Remote(asker), self.caller(asker.node, node));
+        let origin = Origin::Remote(asker);
+        let caller = self.caller(asker.node, node);
         match request {
             Request::Certificate(request) => {
                 self.spawn(node, origin, async move |desk| response(tls::sign(&desk, &request)))

@@ -121,8 +121,10 @@ pub struct Storm {
 
 impl Storm {
     fn new(seed: u64, world: World, plan: Vec<String>) -> Self {
-        let (rng, lockers) = (Rng::new(seed ^ 0x5707_3a11), Rng::new(seed ^ 0x10c4_e125));
-        let (faults, sent_away) = (BTreeMap::new(), BTreeMap::new());
+        let rng = Rng::new(seed ^ 0x5707_3a11);
+        let lockers = Rng::new(seed ^ 0x10c4_e125);
+        let faults = BTreeMap::new();
+        let sent_away = BTreeMap::new();
         Self { seed, world, plan, faults, calm: 0, death: None, rng, lockers, rotten: Vec::new(), sent_away, moves: 0 }
     }
 
@@ -349,7 +351,8 @@ impl Storm {
     fn look_again(&mut self) {
         for number in 0..KEYS {
             let wanted: Vec<usize> = self.wanted().map(|(at, _)| at).collect();
-            let (first, second) = (wanted[self.below(wanted.len())], wanted[self.below(wanted.len())]);
+            let first = wanted[self.below(wanted.len())];
+            let second = wanted[self.below(wanted.len())];
             let key = format!("key-{number}");
             self.world.get(first, &key, Mode::Consistent);
             self.world.get(second, &key, Mode::Default);

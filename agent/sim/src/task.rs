@@ -132,7 +132,9 @@ impl World {
         let Some(mut task) = process.tasks.remove(&number) else { return };
         process.desk.show(now, unix_ms, process);
         let polled = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
-        let (asked, told, origin) = (process.desk.asked(), process.desk.told(), task.origin);
+        let asked = process.desk.asked();
+        let told = process.desk.told();
+        let origin = task.origin;
         if polled.is_pending() {
             process.tasks.insert(number, task);
         }

@@ -54,7 +54,8 @@ pub(super) const KEY: &[u8] = b"key";
 
 /// Short-lived, so that every run renews it.
 pub(super) fn intermediate(parent: &Authority, id: Uuid, unix_ms: u64) -> Authority {
-    let (not_before, not_after) = (unix_ms / 1000 - 1, (unix_ms + 3 * LIFE_MS) / 1000);
+    let not_before = unix_ms / 1000 - 1;
+    let not_after = (unix_ms + 3 * LIFE_MS) / 1000;
     Authority { trust_domain: parent.trust_domain, not_before, not_after, ..root(id) }
 }
 
@@ -110,7 +111,8 @@ impl World {
                 cross_signed: Bytes::new(),
                 trust_predecessor_until_ms: desk.unix_ms() + 2 * LIFE_MS,
             };
-            let (signing, successor) = (active.signing.clone(), Some(successor));
+            let signing = active.signing.clone();
+            let successor = Some(successor);
             let update = CaUpdate { signing, config: String::new(), forced: false, successor };
             let command = Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)));
             desk.write(command, desk.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
@@ -129,7 +131,8 @@ impl World {
         if let [Some(from), Some(to)] = [agent, server].map(|node| self.nodes[node].datacenter.map(federation::name))
             && from != to
         {
-            let (caller, name) = (Caller::new(Peer::Client, true), self.nodes[agent].name.clone());
+            let caller = Caller::new(Peer::Client, true);
+            let name = self.nodes[agent].name.clone();
             let from = Hello { version: VERSION, datacenter: from, cluster: None, node: Uuid::nil(), name };
             let _ = caller.greet_remote(&to.clone(), Greeting { from, to }, self.nodes[agent].server);
             return caller;

@@ -44,7 +44,8 @@ impl Watchers {
         let passing = query::instances(store, "web").filter(|instance| instance.status() == Status::Passing);
         let expected = passing.map(|instance| format!("{}/{}", instance.node.name, instance.service.id)).collect();
         if self.expected != expected {
-            (self.expected, self.changed) = (expected, now);
+            self.expected = expected;
+            self.changed = now;
         }
     }
 }
@@ -53,13 +54,16 @@ impl World {
     /// Starts the watchers of a process, and checks them. `faultless`: since when it has had no fault.
     pub(super) fn observe_watchers(&mut self, node: usize, faultless: Option<u64>) {
         for target in TARGETS {
-            let (watchers, key) = (&mut self.discovery.watchers, (node, self.nodes[node].life, target));
+            let watchers = &mut self.discovery.watchers;
+            let key = (node, self.nodes[node].life, target);
             let Some(result) = watchers.results.get(&key) else {
                 let result = Arc::clone(watchers.results.entry(key).or_default());
                 self.spawn_own(node, async move |desk| watch(&desk, target, &result).await);
                 continue;
             };
-            let (now, result, expected) = (self.now, lock(result), &watchers.expected);
+            let now = self.now;
+            let result = lock(result);
+            let expected = &watchers.expected;
             if faultless.is_some_and(|since| since.max(watchers.changed) + DELAY_MAX < now) && *result != *expected {
                 let violation = || format!("at {now}, {target} at node {node} has {result:?}, not {expected:?}");
                 watchers.violation.get_or_insert_with(violation);

@@ -442,7 +442,8 @@ impl World {
         node.wan_peers.clear();
         node.hold = None;
         node.cache_file = Arc::default();
-        (node.id, node.starts) = (id, 0);
+        node.id = id;
+        node.starts = 0;
     }
 
     /// Renames a dead machine. Its directory stays, as with a container that has a volume.

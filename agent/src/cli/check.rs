@@ -25,7 +25,8 @@ struct Check {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (client, id) = (world.client(matches)?, given(matches));
+    let client = world.client(matches)?;
+    let id = given(matches);
     let path = format!("/v1/agent/check/run/{}", client::escape(id));
     client.expect(reqwest::Method::PUT, &path, &[], Vec::new()).map_err(refused(&client, id))?;
     let checks: BTreeMap<String, Check> = client.get("/v1/agent/checks", &[])?;
@@ -53,7 +54,9 @@ struct Transition {
 }
 
 pub(crate) fn history(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (client, id, format) = (world.client(matches)?, given(matches), Format::read(matches)?);
+    let client = world.client(matches)?;
+    let id = given(matches);
+    let format = Format::read(matches)?;
     let node = matches.get_one::<String>("node").filter(|node| !node.is_empty());
     let query: Vec<(&str, String)> = node.map(|node| ("node", node.clone())).into_iter().collect();
     let path = format!("/v1/agent/check/history/{}", client::escape(id));

@@ -33,8 +33,11 @@ pub(crate) fn json<T: Serialize + ?Sized>(value: &T) -> Output {
 
 /// Lays out valid JSON with one value on each line. Unlike a `Value`, this keeps the order of the fields.
 pub(crate) fn indented(json: &str, indent: &str) -> String {
-    let (mut out, mut depth) = (String::new(), 0_usize);
-    let (mut in_string, mut is_escaped, mut was_opened) = (false, false, false);
+    let mut out = String::new();
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut is_escaped = false;
+    let mut was_opened = false;
     let new_line = |out: &mut String, depth: usize| {
         out.push('\n');
         out.push_str(&indent.repeat(depth));
@@ -42,7 +45,8 @@ pub(crate) fn indented(json: &str, indent: &str) -> String {
     for c in json.chars() {
         if in_string {
             out.push(c);
-            (in_string, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
+            in_string = is_escaped || c != '"';
+            is_escaped = !is_escaped && c == '\\';
             continue;
         }
         if c.is_ascii_whitespace() {

@@ -21,7 +21,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (method, sink) = (required(matches, "method")?, required(matches, "token-sink-file")?);
+    let method = required(matches, "method")?;
+    let sink = required(matches, "token-sink-file")?;
     let mut meta = Map::new();
     for pair in words(matches, "meta") {
         let Some((key, value)) = pair.split_once('=') else {

@@ -34,7 +34,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
     let text = |name: &str| matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty());
     let usage = |problem: &str| Err(Failure::Usage(problem.to_owned()));
-    let (enable, disable) = (on("enable"), on("disable"));
+    let enable = on("enable");
+    let disable = on("disable");
     if enable && disable {
         return usage("Only one of -enable or -disable may be provided");
     }
@@ -167,7 +168,8 @@ fn show(found: &[Out]) -> String {
             Out::Node { name, reason } => ("Node", "Name:  ", name, reason),
             Out::Service { id, reason } => ("Service", "ID:    ", id, reason),
         };
-        let (name, reason) = (printable(name), printable(reason));
+        let name = printable(name);
+        let reason = printable(reason);
         let _ = writeln!(text, "{head}:\n  {label} {name}\n  Reason: {reason}\n");
     }
     text

@@ -72,7 +72,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let to = to.cloned().map_or_else(|| own_name(&client, wan), Ok)?;
     let placed = if wan { servers(&client) } else { client.get("/v1/coordinate/nodes", &[]) };
     let placed = placed.map_err(Failure::doing("Error getting coordinates"))?;
-    let (ms, pool) = (place(&placed, from)?.distance(&place(&placed, &to)?) * 1000.0, if wan { "WAN" } else { "LAN" });
+    let ms = place(&placed, from)?.distance(&place(&placed, &to)?) * 1000.0;
+    let pool = if wan { "WAN" } else { "LAN" };
     Ok(Output::line(format_args!("Estimated {from} <-> {to} rtt: {ms:.3} ms (using {pool} coordinates)")))
 }
 

@@ -92,7 +92,8 @@ pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let [kind] = kinds[..] else {
         return Err(Failure::Usage("Please provide either -server, -client, or -cli".to_owned()));
     };
-    let (domain, datacenter) = (word(matches, "domain").unwrap_or_default(), word(matches, "dc").unwrap_or_default());
+    let domain = word(matches, "domain").unwrap_or_default();
+    let datacenter = word(matches, "dc").unwrap_or_default();
     let node = word(matches, "node");
     if node.is_some() && kind != "server" {
         return Err(Failure::Usage("-node requires -server".to_owned()));
@@ -112,7 +113,8 @@ pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     }
     let new = NewCertificate { names, addresses, days: valid_days(matches)?, for_agents: kind != "cli" };
     let [authority, key] = authority_files(&domain);
-    let (authority, key) = (word(matches, "ca").unwrap_or(authority), word(matches, "key").unwrap_or(key));
+    let authority = word(matches, "ca").unwrap_or(authority);
+    let key = word(matches, "key").unwrap_or(key);
     let read = |what: &str, path: &str| {
         let failed =
             |error: io::Error| Failure::Refused(format!("Error reading {what}: open {path}: {}", cause(&error)));

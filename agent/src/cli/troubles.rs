@@ -55,7 +55,8 @@ fn remedies(troubles: &[WireTrouble]) -> String {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (client, format) = (world.client(matches)?, Format::read(matches)?);
+    let client = world.client(matches)?;
+    let format = Format::read(matches)?;
     let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error querying the agent"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
@@ -123,7 +124,8 @@ impl Change {
 }
 
 pub(crate) fn changes(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (client, format) = (world.client(matches)?, Format::read(matches)?);
+    let client = world.client(matches)?;
+    let format = Format::read(matches)?;
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
     let since = text("since").unwrap_or_else(|| "1h".to_owned());
     let since = (since != "0").then_some(("since", since));

@@ -68,7 +68,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (client, format) = (world.client(matches)?, Format::read(matches)?);
+    let client = world.client(matches)?;
+    let format = Format::read(matches)?;
     let query: Vec<_> = ["service", "node"]
         .into_iter()
         .filter_map(|name| Some((name, matches.get_one::<String>(name)?.clone())))

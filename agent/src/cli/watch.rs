@@ -207,7 +207,8 @@ fn outdented(row: &str) -> String {
 
 /// JSON on one line, for programs that read a line. An agent may indent its answers.
 pub(super) fn compact(json: &str) -> String {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     let mut keep = |c: &char| {
         let kept = quoted || !c.is_ascii_whitespace();
         match c {

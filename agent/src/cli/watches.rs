@@ -95,7 +95,9 @@ impl Watch {
     /// Every key that does not describe the handler is a flag of `watch`.
     fn read(watch: &Map<String, Value>) -> Result<Self, String> {
         let mut flags = Vec::new();
-        let (mut program, mut http, mut kind) = (None, None, "script".to_owned());
+        let mut program = None;
+        let mut http = None;
+        let mut kind = "script".to_owned();
         for (key, value) in watch {
             match key.to_lowercase().as_str() {
                 "args" => {
@@ -167,7 +169,10 @@ impl Watch {
 impl Handler {
     fn http(config: &Value) -> Result<Self, String> {
         let [Value::Object(config)] = listed(config) else { return Err("expected one block".to_owned()) };
-        let (mut url, mut method, mut timeout, mut trusting) = (None, Method::POST, REQUEST_TIMEOUT, false);
+        let mut url = None;
+        let mut method = Method::POST;
+        let mut timeout = REQUEST_TIMEOUT;
+        let mut trusting = false;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         for (key, value) in config {
             // Without the value, since a URL or header may hold a credential.

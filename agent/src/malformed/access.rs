@@ -60,7 +60,8 @@ pub(super) fn selector(bytes: &[u8]) -> Verdict {
 /// A peer's certificate in DER.
 pub(super) fn certificate(bytes: &[u8]) -> Verdict {
     let _ = (authority::holder(bytes), lictor_api::ca::identity::expiry(bytes));
-    let (certificate, now) = (CertificateDer::from(bytes), UnixTime::since_unix_epoch(std::time::Duration::ZERO));
+    let certificate = CertificateDer::from(bytes);
+    let now = UnixTime::since_unix_epoch(std::time::Duration::ZERO);
     let verified = TrustStore::default().verify(&certificate, std::slice::from_ref(&certificate), Usage::Client, now);
     assert!(verified.is_err(), "nothing is trusted");
     agents::validity(bytes).map(drop).ok_or_else(|| "no certificate".to_owned())

@@ -18,7 +18,8 @@ use uuid::Uuid;
 pub(super) fn entry(bytes: &[u8]) -> Verdict {
     let entry = Entry::decode(bytes).map_err(|unreadable| unreadable.to_string())?;
     survives(&entry, Entry::encode, Entry::decode);
-    let (mut store, mut twin) = (small(), small());
+    let mut store = small();
+    let mut twin = small();
     for index in [10, 11] {
         let applied = store.apply(Index(index), &entry);
         assert_eq!(applied.outcome, twin.apply(Index(index), &entry).outcome, "every server says the same");
@@ -44,11 +45,14 @@ pub(super) fn template(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let mut lines = text.splitn(3, '\n').map(str::to_owned);
     let mut line = || lines.next().unwrap_or_default();
-    let (regexp, name, string) = (line(), line(), line());
+    let regexp = line();
+    let name = line();
+    let string = line();
     let service = ServiceQuery { service: string.clone(), tags: vec![string], ..ServiceQuery::default() };
     let template = Template { prefix_match: true, regexp, remove_empty_tags: true };
     let query = PreparedQuery { id: SESSION, template, service, ..PreparedQuery::default() };
-    let (own, other) = (query.rendered(""), query.rendered(&name));
+    let own = query.rendered("");
+    let other = query.rendered(&name);
     assert_eq!(own.as_ref().err(), other.as_ref().err(), "the same fault whatever the name");
     other.map_err(|bad| bad.to_string())?;
     let mut store = small();

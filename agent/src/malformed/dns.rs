@@ -79,8 +79,13 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let mut lines = text.split('\n').map(str::to_owned);
     let mut line = || lines.next().unwrap_or_default();
-    let (service, node, address) = (line(), line(), line());
-    let (service_address, tag, key, value) = (line(), line(), line(), line());
+    let service = line();
+    let node = line();
+    let address = line();
+    let service_address = line();
+    let tag = line();
+    let key = line();
+    let value = line();
     if service.is_empty() || node.is_empty() {
         return Err("a service and a node have names".to_owned());
     }

@@ -65,7 +65,8 @@ pub(crate) fn transaction(bytes: &[u8]) -> Verdict {
 /// `METHOD target`, headers as `name: value`, an empty line, the body.
 fn read(bytes: &[u8]) -> Result<Call, String> {
     let at = bytes.windows(2).position(|pair| pair == b"\n\n").ok_or("no empty line after the head")?;
-    let (head, body) = (&bytes[..at], &bytes[at + 2..]);
+    let head = &bytes[..at];
+    let body = &bytes[at + 2..];
     let head = str::from_utf8(head).map_err(|error| error.to_string())?;
     let mut lines = head.split('\n');
     let (method, target) = lines.next().and_then(|line| line.split_once(' ')).ok_or("no request line")?;

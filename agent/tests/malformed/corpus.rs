@@ -46,7 +46,8 @@ pub(crate) fn measured(decoder: &Decoder, bytes: &[u8]) -> Verdict {
     let mut verdict = Ok(());
     let spent = allocation_counter::measure(|| verdict = judge(decoder, bytes));
     let allowed = decoder.cost.fixed + decoder.cost.per_byte * bytes.len() as u64;
-    let (name, length) = (decoder.name, bytes.len());
+    let name = decoder.name;
+    let length = bytes.len();
     assert!(
         spent.bytes_total <= allowed,
         "{name}: {} bytes allocated for {length}: {allowed} allowed\n{}",

@@ -51,7 +51,8 @@ impl Rule {
     fn random(rng: &mut Rng) -> Self {
         let mut pick = |words: &[&'static str]| pick(rng, words);
         let resource = pick(&["key", "key", "service", "node", "session", "event"]);
-        let (prefix, level) = (pick(&["_prefix", ""]) == "_prefix", pick(&["read", "write", "write", "deny"]));
+        let prefix = pick(&["_prefix", ""]) == "_prefix";
+        let level = pick(&["read", "write", "write", "deny"]);
         // Everything begins with the empty name.
         let name = pick(&["", "", "a", "a", "a/", "a/b", "ab", "b", "b/a"]);
         Self { resource, prefix, name, level }
@@ -102,7 +103,8 @@ fn request(rng: &mut Rng, rules: &[Rule]) -> (&'static str, String, Value, bool)
 /// A random operation of a transaction, and whether the rules allow it.
 fn operation(rng: &mut Rng, rules: &[Rule]) -> (Value, bool) {
     // Nodes are named as hosts are.
-    let (one, node) = (pick(rng, &NAMES), pick(rng, &["a", "ab", "b", "c"]));
+    let one = pick(rng, &NAMES);
+    let node = pick(rng, &["a", "ab", "b", "c"]);
     match pick(rng, &["key", "key", "service", "node", "check"]) {
         "key" => (json!({"KV": {"Verb": "set", "Key": one, "Value": "dg=="}}), allowed(rules, "key", one, true)),
         "service" => {
@@ -163,7 +165,8 @@ async fn follows_the_rules(root: &str, send: impl AsyncFn(&str, &str, &str, &Val
         assert_eq!(send(root, "PUT", &format!("/v1/kv/{key}"), &json!("v")).await.0, 200);
     }
     let mut rng = Rng::new(seed);
-    let (mut yes, mut no) = (0, 0);
+    let mut yes = 0;
+    let mut no = 0;
     for number in 0..TOKENS {
         let count = 1 + rng.below(9);
         let rules: Vec<Rule> = (0..count).map(|_| Rule::random(&mut rng)).collect();
@@ -237,7 +240,8 @@ fn registration(node: &str, service: &str) -> Value {
 /// A random change of rows that the token of the test may not see.
 fn hidden_change(rng: &mut Rng) -> (&'static str, String, Value) {
     let name = pick(rng, &["b", "ba", "c"]);
-    let (node, service) = (format!("{name}-node"), format!("{name}-web"));
+    let node = format!("{name}-node");
+    let service = format!("{name}-web");
     match rng.below(9) {
         0 => ("PUT", format!("/v1/kv/{name}/x"), json!(rng.below(9))),
         1 => ("DELETE", format!("/v1/kv/{name}?recurse"), Value::Null),
@@ -296,7 +300,8 @@ async fn what_a_token_may_not_see_changes_no_answer() {
     let before = answers().await;
     let full = before.iter().filter(|(_, _, body)| body.to_string().contains("\"a")).count();
     assert!(full >= 12, "{full} answers tell of what the token may see: {before:?}");
-    let (mut rng, mut done) = (Rng::new(seed), 0);
+    let mut rng = Rng::new(seed);
+    let mut done = 0;
     for _ in 0..60 {
         let (method, path, body) = hidden_change(&mut rng);
         done += usize::from(ask(&cluster, &agent, ROOT, method, &path, &body).await.0 == 200);
@@ -400,7 +405,8 @@ async fn tokens_that_were_set_outlive_a_restart_in_a_private_file() {
 async fn a_token_reads_back_as_it_was_written() {
     let mut secure = Secure::new(1).await;
     let client = secure.client(2, "client").await;
-    let (accessor, secret) = ("ABCDEF01-2345-4678-9abc-DEF012345678", "FEDCBA01-2345-4678-9ABC-DEF012345678");
+    let accessor = "ABCDEF01-2345-4678-9abc-DEF012345678";
+    let secret = "FEDCBA01-2345-4678-9ABC-DEF012345678";
     let written =
         json!({"AccessorID": accessor, "SecretID": secret, "ExpirationTime": "2099-01-02T03:04:05.000006-02:30"});
     secure.put(&client, &secure.root, "/v1/acl/token", written.clone()).await;

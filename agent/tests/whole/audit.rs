@@ -32,7 +32,8 @@ async fn a_request_that_waited_for_the_leader_has_its_accessor() {
         (status == 200).then(|| serde_json::from_str::<serde_json::Value>(&body).expect("JSON"))
     })
     .await;
-    let (join, body) = (format!("/v1/agent/join/{}", cluster.ip(2)), json!(1));
+    let join = format!("/v1/agent/join/{}", cluster.ip(2));
+    let body = json!(1);
     let policy = "/v1/acl/policy/11111111-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
     let (missing, written, joined) = tokio::join!(
         ask(&cluster, &late, SECRET, "GET", policy, &body),

@@ -32,7 +32,8 @@ impl Saver {
             "snapshot": {"interval": interval, "retain": 2},
             "backup_destinations": {"local_storage": [{"path": dir}]},
         }});
-        let (file, log) = (dir.with_extension("json"), File::create(dir.with_extension("log")).unwrap());
+        let file = dir.with_extension("json");
+        let log = File::create(dir.with_extension("log")).unwrap();
         write(&file, &config.to_string());
         let mut command = Command::new(LICTOR);
         command.args(["snapshot", "agent", "-log-json", "-stale", "-config-file"]).arg(file);
@@ -100,7 +101,8 @@ async fn index(secure: &Secure, path: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_take_over_and_a_restart_keep_the_schedule() {
     let secure = Secure::new(3).await;
-    let (a, b) = (secure.client(4, "a").await, secure.client(5, "b").await);
+    let a = secure.client(4, "a").await;
+    let b = secure.client(5, "b").await;
     let token = secure.token("backup", RULES).await;
     let mut first = Saver::start(&a, &token, "1h");
     first.logs("saved snapshot").await;
@@ -111,7 +113,8 @@ async fn a_take_over_and_a_restart_keep_the_schedule() {
     assert_eq!(lictor(None, &["snapshot", "inspect", saved[0].to_str().unwrap()]).0, 0);
 
     // Heartbeats and renewals of sessions write nothing.
-    let (checks, lock) = ("/v1/health/checks/consul-snapshot", "/v1/kv/consul-snapshot/lock");
+    let checks = "/v1/health/checks/consul-snapshot";
+    let lock = "/v1/kv/consul-snapshot/lock";
     until("the checks of both savers", async || {
         let listed = secure.order("GET", checks, Value::Null).await;
         ["on schedule", "heartbeat of"].iter().all(|output| listed.matches(output).count() == 2).then_some(())
@@ -143,7 +146,8 @@ async fn a_take_over_and_a_restart_keep_the_schedule() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_go_on_through_faults_and_a_failing_saver_is_a_trouble() {
     let mut secure = Secure::new(3).await;
-    let (a, mut b) = (secure.client(4, "a").await, secure.client(5, "b").await);
+    let a = secure.client(4, "a").await;
+    let mut b = secure.client(5, "b").await;
     let token = secure.token("backup", RULES).await;
     let first = Saver::start(&a, &token, "1s");
     saves_go_on(&[&first]).await;
@@ -185,7 +189,8 @@ async fn backups_go_on_through_faults_and_a_failing_saver_is_a_trouble() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interval_of_zero_saves_once_and_a_missing_rule_is_named() {
     let secure = Secure::new(1).await;
-    let (server, dir) = (&secure.servers[0], secure.cluster.dir.join("once"));
+    let server = &secure.servers[0];
+    let dir = secure.cluster.dir.join("once");
     let once = |token: &str| {
         let path = dir.to_str().unwrap();
         lictor(Some(server), &["snapshot", "agent", "-interval=0", "-retain=1", "-local-path", path, "-token", token])
@@ -234,7 +239,8 @@ async fn a_restarted_survivor_saves_what_it_has() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_never_had_a_cluster_saves_nothing() {
     let cluster = Cluster::new();
-    let (server, file) = (cluster.server(1), cluster.dir.join("empty.snap"));
+    let server = cluster.server(1);
+    let file = cluster.dir.join("empty.snap");
     cluster.up(&server).await;
     let (code, _, error) = lictor(Some(&server), &["snapshot", "save", "-stale", file.to_str().unwrap()]);
     assert!(code == 1 && error.contains("has not caught up") && !file.exists(), "{error}");

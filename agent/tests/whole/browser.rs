@@ -63,10 +63,12 @@ impl Browser {
             command.arg("--no-sandbox");
         }
         let mut child = command.arg("about:blank").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (orders, mut pipe) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let orders = child.stdin.take().unwrap();
+        let mut pipe = child.stdout.take().unwrap();
         let (sender, answers) = channel();
         std::thread::spawn(move || {
-            let (mut held, mut piece) = (Vec::new(), vec![0; 1 << 16]);
+            let mut held = Vec::new();
+            let mut piece = vec![0; 1 << 16];
             while let Ok(length @ 1..) = pipe.read(&mut piece) {
                 held.extend_from_slice(&piece[..length]);
                 while let Some(end) = held.iter().position(|byte| *byte == 0) {
@@ -75,7 +77,8 @@ impl Browser {
                 }
             }
         });
-        let (session, profile) = (String::new(), profile.to_owned());
+        let session = String::new();
+        let profile = profile.to_owned();
         let mut browser = Self { child, orders, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
         let page = browser.order("Target.createTarget", json!({"url": "about:blank"}));
         browser.attach(&page["targetId"]);

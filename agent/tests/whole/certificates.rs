@@ -106,7 +106,9 @@ fn trusted(folder: &Path) -> (&'static str, PathBuf) {
 
 /// Mutual TLS on all ports.
 fn settings(folder: &Path, verify_name: bool) -> String {
-    let ((kind, ca), certificate, key) = (trusted(folder), folder.join("cert.pem"), folder.join("key.pem"));
+    let (kind, ca) = trusted(folder);
+    let certificate = folder.join("cert.pem");
+    let key = folder.join("key.pem");
     format!(
         "enable_agent_tls_for_checks = true\ntls {{ defaults {{ ca_{kind} = {ca:?} cert_file = {certificate:?} key_file = {key:?} \
          verify_incoming = true verify_outgoing = true verify_server_hostname = {verify_name} }} }}"
@@ -115,7 +117,8 @@ fn settings(folder: &Path, verify_name: bool) -> String {
 
 /// Registers a check, and returns its status and its first output.
 async fn check(cluster: &Cluster, agent: &Agent, mut definition: serde_json::Value) -> (String, String) {
-    (definition["Name"], definition["Interval"]) = (json!("c"), json!("1s"));
+    definition["Name"] = json!("c");
+    definition["Interval"] = json!("1s");
     cluster.put(agent, "/v1/agent/check/deregister/c", "").await.unwrap();
     cluster.put(agent, "/v1/agent/check/register", definition.to_string()).await.unwrap();
     until("the check's output", async || {
@@ -143,7 +146,8 @@ async fn accepted(scripts: &[&str]) {
         let cluster = Cluster::new();
         let Some(folder) = generate(&cluster, script) else { return };
         let (server, client) = pair(&cluster, &settings(&folder, true), script).await;
-        let ((kind, ca), url) = (trusted(&folder), format!("https://{}:8501", server.ip));
+        let (kind, ca) = trusted(&folder);
+        let url = format!("https://{}:8501", server.ip);
         let (code, value, error) = lictor(
             None,
             &[

@@ -41,8 +41,11 @@ async fn a_check_is_run_on_demand_and_its_changes_are_kept() {
     };
     let history: Vec<Value> = serde_json::from_str(&told(&["check", "history", "-format=json", "disk"])).unwrap();
     let seen: Vec<_> = history.iter().map(|change| (&change["Status"], &change["Output"])).collect();
-    let (disk, none) = (json!("disk\n"), json!(""));
-    let (passing, warning, critical) = (json!("passing"), json!("warning"), json!("critical"));
+    let disk = json!("disk\n");
+    let none = json!("");
+    let passing = json!("passing");
+    let warning = json!("warning");
+    let critical = json!("critical");
     assert_eq!(seen, [(&critical, &none), (&passing, &disk), (&critical, &disk), (&warning, &disk)]);
     assert!(history.iter().all(|change| change["Time"].as_str().is_some_and(|time| time > "2026")), "{history:?}");
     let table = told(&["check", "history", "-node=S1", "disk"]);

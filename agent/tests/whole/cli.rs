@@ -86,7 +86,8 @@ async fn a_watch_runs_its_program_when_something_differs() {
     let status = tokio::time::timeout(Duration::from_secs(10), watch.wait()).await.unwrap().unwrap();
     assert_eq!(status.code(), Some(1));
     let output = watch.wait_with_output().await.unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(out.starts_with(&format!("{index} ")) && out.lines().count() == 2, "{out}");
     assert!(err.contains("Error executing handler: exit status 1"), "{err}");
     assert!(shown().contains("Mg=="), "{}", shown());

@@ -62,8 +62,10 @@ impl Setup {
 
     /// Starts an agent with this entry, and waits until its log shows `expected` and no secret.
     async fn logs(&self, entry: &str, variables: &[(&str, &str)], expected: &str) {
-        let (host, url) = (self.next_host.fetch_add(1, Ordering::Relaxed), &self.cloud.url);
-        let (ip, directory) = (self.cluster.ip(host), self.cluster.dir.join(format!("agent{host}")));
+        let host = self.next_host.fetch_add(1, Ordering::Relaxed);
+        let url = &self.cloud.url;
+        let ip = self.cluster.ip(host);
+        let directory = self.cluster.dir.join(format!("agent{host}"));
         let mut command = Command::new(LICTOR);
         command.env_clear().env("HOME", &self.cluster.dir).env("GCE_METADATA_HOST", url.trim_start_matches("http://"));
         for name in ["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT", "CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE"]
@@ -164,7 +166,8 @@ async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_thrott
         return;
     }
     let setup = Setup::new().await;
-    let (server, searches) = (setup.server.ip.to_string(), AtomicU8::new(0));
+    let server = setup.server.ip.to_string();
+    let searches = AtomicU8::new(0);
     setup.cloud.serve(move |request| match (request.path.as_str(), request.parameter("Action")) {
         ("/latest/api/token", _) => (405, String::new()),
         (_, action) if action.starts_with("AssumeRole") => {
@@ -175,8 +178,8 @@ async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_thrott
         ("/", _) if searches.fetch_add(1, Ordering::Relaxed) % 2 == 0 => (503, "<Code>RequestLimitExceeded</Code>".to_owned()),
         _ => aws(request, &server, ""),
     });
-    let (entry, role) =
-        (r#"provider=aws tag_key=role tag_value="a=b c""#, "role_arn = arn:aws:iam::123456789012:role/a");
+    let entry = r#"provider=aws tag_key=role tag_value="a=b c""#;
+    let role = "role_arn = arn:aws:iam::123456789012:role/a";
     let identity = setup.file("identity", "swordfish");
     let config = setup.file("config", &format!(
         "[default]\n{role}\ncredential_source = Ec2InstanceMetadata\n[profile chain]\n{role}\nsource_profile = default\n\

@@ -50,7 +50,9 @@ fn queries() -> Vec<String> {
 /// Sends each kind of request to each route that is selected.
 async fn sweep(cluster: &Cluster, agent: &Agent, selects: fn(&str) -> bool) {
     agent.limit_memory(MEMORY);
-    let (documents, transactions, queries) = (bodies(2 << 20), bodies(512 << 10), queries());
+    let documents = bodies(2 << 20);
+    let transactions = bodies(512 << 10);
+    let queries = queries();
     for route in ROUTES.iter().filter(|route| selects(route.pattern.template())) {
         let bodies = match route.body {
             Body::Json => &documents[..],

@@ -175,7 +175,8 @@ async fn no_write_fails_while_leaders_are_stopped() {
     let mut secure = Secure::new(3).await;
     let client = secure.client(4, "client").await;
     let token = secure.token("writer", r#"key_prefix "" { policy = "write" }"#).await;
-    let (http, is_done) = (secure.cluster.http.clone(), Cell::new(false));
+    let http = secure.cluster.http.clone();
+    let is_done = Cell::new(false);
     let write = async || {
         while !is_done.get() {
             let response = http.put(client.url(KEY)).header("x-consul-token", &token).send().await.unwrap();
@@ -201,7 +202,8 @@ async fn a_client_agent_does_not_start_without_its_security_settings() {
     let mut client = secure.client(8, "web1").await;
     client.kill();
     for name in ["auto-config.json", "serf/local.keyring", "serf/configured.keyring"] {
-        let (file, backup) = (client.dir.join(name), client.dir.join("backup"));
+        let file = client.dir.join(name);
+        let backup = client.dir.join("backup");
         let existed = fs::rename(&file, &backup).is_ok();
         for content in ["", "{}", "\0\0\0\0"] {
             fs::write(&file, content).unwrap();

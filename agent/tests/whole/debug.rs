@@ -107,7 +107,8 @@ async fn a_recording_that_is_interrupted_is_sound() {
     let agent = cluster.agent(1, "dev1", &["-dev"]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let captures = ["-duration=1h", "-capture=metrics", "-capture=logs", "-capture=pprof"];
-    let (packed, bare) = (cluster.dir.join("packed.tar.gz"), cluster.dir.join("bare"));
+    let packed = cluster.dir.join("packed.tar.gz");
+    let bare = cluster.dir.join("bare");
     let both = [
         (begin(&agent, &packed, &captures), cluster.dir.join("packed"), Signal::SIGINT),
         (begin(&agent, &bare, &[&captures[..], &["-archive=false"]].concat()), bare.clone(), Signal::SIGTERM),

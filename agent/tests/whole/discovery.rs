@@ -148,7 +148,8 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
 async fn a_client_agent_undoes_what_a_restore_did_to_its_services_and_drops_cached_tokens() {
     let secure = Secure::new(1).await;
     let client = secure.client(4, "app1").await;
-    let (token, register) = (secure.service_token("web").await, "/v1/agent/service/register");
+    let token = secure.service_token("web").await;
+    let register = "/v1/agent/service/register";
     secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[0]})).await;
     expect_ports(&secure.servers, "web", &WEB_PORTS[..1]).await;
     let backup = secure.cluster.dir.join("backup").display().to_string();
@@ -196,7 +197,8 @@ async fn a_blocking_query_without_permission_is_refused_through_a_client_agent()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_down_policy_of_a_client_agent_decides_stale_reads_without_a_leader() {
     let mut secure = Secure::new(3).await;
-    let (lenient, mut strict) = (secure.client(4, "app1").await, secure.client(5, "app2").await);
+    let lenient = secure.client(4, "app1").await;
+    let mut strict = secure.client(5, "app2").await;
     secure.configure(&strict, "acl.json", json!({"acl": {"down_policy": "deny", "token_ttl": "1s"}})).await;
     strict.stop().await;
     strict.start();

@@ -96,7 +96,8 @@ impl Site {
 
     fn expired_certificate(&self) -> PathBuf {
         let mut params = rcgen::CertificateParams::default();
-        (params.not_before, params.not_after) = (rcgen::date_time_ymd(2020, 1, 1), rcgen::date_time_ymd(2021, 1, 1));
+        params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+        params.not_after = rcgen::date_time_ymd(2021, 1, 1);
         let key = rcgen::KeyPair::generate().unwrap();
         let pem =
             |label, der: &[u8]| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der));
@@ -129,7 +130,9 @@ fn on_small_disk(site: &Site, host: u8) -> Option<(Agent, PathBuf)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_everyday_mistakes_are_named() {
     let site = Site::new(3).await;
-    let (cluster, token, server) = (&site.secure.cluster, &[site.token.as_str()], &site.secure.servers[0]);
+    let cluster = &site.secure.cluster;
+    let token = &[site.token.as_str()];
+    let server = &site.secure.servers[0];
     let expired = site.expired_certificate();
     // Like a firewall that drops UDP.
     relay(cluster.ip(111), cluster.ip(11), 8301, None).await;
@@ -208,7 +211,8 @@ async fn a_healthy_cluster_reports_and_writes_nothing_and_a_lost_majority_is_nam
     let client = site.secure.client(4, "client4").await;
     let token = site.token.clone();
     let files = format!("-config-dir={}", site.secure.config_dir("client4").display());
-    let (data, bind) = (format!("-data-dir={}", client.dir.display()), format!("-bind={}", client.ip));
+    let data = format!("-data-dir={}", client.dir.display());
+    let bind = format!("-bind={}", client.ip);
     // Longer than any condition takes to become active.
     tokio::time::sleep(Duration::from_secs(12)).await;
     healthy(&client, &[&token, &files, &data, &bind]).await;
@@ -287,7 +291,8 @@ async fn files_ports_and_members_are_examined_without_an_agent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_that_does_not_resolve_is_explained() {
     let site = Site::new(1).await;
-    let (secure, root) = (&site.secure, site.secure.root.as_str());
+    let secure = &site.secure;
+    let root = site.secure.root.as_str();
     let client = secure.client(4, "client4").await;
     let web = secure.service_token("web").await;
     let args = |service| [site.token.as_str(), service];

@@ -32,8 +32,10 @@ async fn serving(secure: &Secure, agent: &Agent, expected: &[u16]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drain_is_maintenance_that_keeps_a_minimum_and_ends_by_itself() {
     let mut secure = Secure::new(3).await;
-    let (mut one, two) = (secure.client(4, "one").await, secure.client(5, "two").await);
-    let (web, root) = (secure.service_token("web").await, secure.root.clone());
+    let mut one = secure.client(4, "one").await;
+    let two = secure.client(5, "two").await;
+    let web = secure.service_token("web").await;
+    let root = secure.root.clone();
     let node = secure.token("node", r#"node "two" { policy = "write" }"#).await;
     for (agent, port) in [(&one, 1), (&two, 2)] {
         secure.put(agent, &web, "/v1/agent/service/register", json!({"Name": "web", "Port": port})).await;

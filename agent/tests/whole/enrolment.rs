@@ -60,7 +60,9 @@ async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
     let mut secure = Secure::new(1).await;
     let request = |token: &str| {
         let key = lictor_agent::ca::authority::generate().unwrap().public;
-        let (datacenter, node, token) = ("dc1".to_owned(), "web1".into(), token.to_owned());
+        let datacenter = "dc1".to_owned();
+        let node = "web1".into();
+        let token = token.to_owned();
         encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token }).to_vec()
     };
     let acl = json!({"default_policy": "allow", "down_policy": "deny", "token_ttl": "7s"});
@@ -119,12 +121,14 @@ async fn an_invited_agent_follows_its_servers_to_new_addresses() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_outlasts_a_restore_into_a_new_cluster() {
-    let (old, new) = (Secure::new(1).await, Secure::new(1).await);
+    let old = Secure::new(1).await;
+    let new = Secure::new(1).await;
     // The new cluster's log stays shorter than the old one's.
     for number in 0..100 {
         old.order("PUT", "/v1/kv/a", json!(number)).await;
     }
-    let (kept, lost) = (certificate_of(&old.client(8, "kept").await), certificate_of(&old.client(9, "lost").await));
+    let kept = certificate_of(&old.client(8, "kept").await);
+    let lost = certificate_of(&old.client(9, "lost").await);
     for token in tokens_of(&old, "lost").await {
         old.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
     }

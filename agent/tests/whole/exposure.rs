@@ -17,7 +17,8 @@ async fn dev(cluster: &Cluster, args: &[&str]) -> Agent {
 fn on_terminal(agent: &Agent, args: &[&str]) -> String {
     let pty = nix::pty::openpty(None, None).unwrap();
     let address = format!("{}:8500", agent.ip);
-    let (stdout, stderr) = (pty.slave.try_clone().unwrap(), pty.slave);
+    let stdout = pty.slave.try_clone().unwrap();
+    let stderr = pty.slave;
     Command::new(LICTOR)
         .args(args)
         .env("CONSUL_HTTP_ADDR", address)
@@ -53,7 +54,8 @@ async fn control_characters_reach_pipes_but_no_log_or_terminal() {
 async fn credentials_in_urls_and_join_entries_are_not_shown() {
     let cluster = Cluster::new();
     let url = |port| format!("http://user:swordfish@{}:{port}/v1/status/leader", cluster.ip(1));
-    let (open, closed) = (url(8500), url(9));
+    let open = url(8500);
+    let closed = url(9);
     // The entry for AWS is malformed, so that its provider never runs. `cloud.rs` covers errors of providers.
     let config = format!(
         r#"-hcl=retry_join = ["provider=aws secret_access_key=swordfish==", "exec=false swordfish"]
@@ -90,7 +92,8 @@ async fn a_blocked_path_is_blocked_in_every_spelling_and_in_streams() {
 async fn browsers_are_refused_at_foreign_hosts_with_dev_or_on_request() {
     let cluster = Cluster::new();
     let key = |on| format!("-hcl=http_config {{ verify_browser_host = {on} }}");
-    let (on, off) = (key(true), key(false));
+    let on = key(true);
+    let off = key(false);
     for (host, args, foreign) in [(1, &["-dev"][..], 403), (2, &["-dev", &off], 200), (3, &[], 200), (4, &[&on], 403)] {
         let args = [args, &[r#"-hcl=ui_config { hosts = ["own.example"] }"#]].concat();
         let agent = cluster.agent(host, &format!("n{host}"), &args);
@@ -111,7 +114,8 @@ async fn browsers_are_refused_at_foreign_hosts_with_dev_or_on_request() {
 #[tokio::test]
 async fn intention_checks_need_permission_and_follow_the_default_policy() {
     let secure = Secure::new(1).await;
-    let (agent, token) = (secure.client(5, "client").await, secure.service_token("db").await);
+    let agent = secure.client(5, "client").await;
+    let token = secure.service_token("db").await;
     for (path, body) in
         [("check?source=web&destination=db", r#"{"Allowed":false}"#), ("match?by=destination&name=db", r#"{"db":[]}"#)]
     {

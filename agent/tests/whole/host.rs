@@ -27,7 +27,8 @@ const FROM_THE_FIRST: [&str; 8] = [
 async fn first_answers(cluster: &Cluster, agent: &Agent) {
     let mut asked = JoinSet::new();
     for path in FROM_THE_FIRST {
-        let (http, url) = (cluster.http.clone(), agent.url(path));
+        let http = cluster.http.clone();
+        let url = agent.url(path);
         asked.spawn_local(async move {
             let response = until(path, async || http.get(&url).send().await.ok()).await;
             (path, response.status(), response.text().await.unwrap())

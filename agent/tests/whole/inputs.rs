@@ -92,7 +92,8 @@ async fn watches_run_whatever_the_listeners_demand() {
         json!({"ports": {"http": -1}}),
     ];
     for (host, mut config) in (1..).zip(listeners) {
-        let (seen, path) = (file(&format!("seen{host}")), file(&format!("{host}.hcl")));
+        let seen = file(&format!("seen{host}"));
+        let path = file(&format!("{host}.hcl"));
         config["watches"] = json!([{"type": "nodes", "args": ["tee", seen]}]);
         write(&path, &config.to_string());
         let _agent = cluster.agent(host, &format!("n{host}"), &["-dev", &format!("-config-file={}", path.display())]);
@@ -141,7 +142,8 @@ async fn the_forwarded_address_decides_which_instance_is_near() {
     let cluster = Cluster::new();
     let agent = dev(&cluster, &[]).await;
     for number in 1..=2 {
-        let (node, address) = (format!("m{number}"), format!("10.0.0.{number}"));
+        let node = format!("m{number}");
+        let address = format!("10.0.0.{number}");
         let registration = json!({"Node": node, "Address": address, "Service": {"Service": "db"}});
         let position = json!({"Vec": [number, 0, 0, 0, 0, 0, 0, 0], "Error": 0.1, "Adjustment": 0, "Height": 0.001});
         cluster.put(&agent, "/v1/catalog/register", registration.to_string()).await.unwrap();
@@ -164,7 +166,8 @@ async fn readiness_is_sent_to_an_abstract_socket() {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net;
     let cluster = Cluster::new();
-    let (ip, name) = (cluster.ip(1), cluster.dir.display());
+    let ip = cluster.ip(1);
+    let name = cluster.dir.display();
     let socket = net::UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(name.to_string()).unwrap()).unwrap();
     socket.set_nonblocking(true).unwrap();
     let mut agent = tokio::process::Command::new(LICTOR);

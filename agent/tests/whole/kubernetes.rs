@@ -22,13 +22,15 @@ struct Syncer {
 
 impl Syncer {
     fn start(name: &str, agent: &Agent, token: &str, api: &StandIn) -> Self {
-        let (config, log) = (agent.dir.with_file_name(name), agent.dir.with_file_name(format!("{name}.log")));
+        let config = agent.dir.with_file_name(name);
+        let log = agent.dir.with_file_name(format!("{name}.log"));
         // With the empty fields of a template.
         let kubeconfig = json!({"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}, {"context": {}}],
                                 "users": [{"name": "c", "user": {"tokenFile": "", "client-certificate-data": "", "client-key-data": ""}}],
                                 "clusters": [{"name": "c", "cluster": {"server": api.url, "insecure-skip-tls-verify": null}}]});
         write(&config, &format!("{kubeconfig}\n---\n"));
-        let (mut command, file) = (Command::new(LICTOR), File::create(&log).unwrap());
+        let mut command = Command::new(LICTOR);
+        let file = File::create(&log).unwrap();
         command.args(["sync", "kubernetes", "-token", token, "-http-addr", &agent.url(""), "-kubeconfig"]).arg(config);
         Self { child: command.stdout(file.try_clone().unwrap()).stderr(file).kill_on_drop(true).spawn().unwrap(), log }
     }
@@ -64,7 +66,8 @@ fn serve(api: &StandIn, cluster: &str, port: u16, event: Option<Value>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sync_follows_its_cluster_and_deletes_nothing_that_it_cannot_read() {
     let secure = Secure::new(1).await;
-    let (agent, token) = (secure.client(2, "client").await, secure.token("sync", RULES).await);
+    let agent = secure.client(2, "client").await;
+    let token = secure.token("sync", RULES).await;
     let resolves =
         async |port| until("DNS", async || (dig::ports(agent.ip, "web-shop").await? == [port]).then_some(())).await;
     let get = async |path| secure.order("GET", path, Value::Null).await;

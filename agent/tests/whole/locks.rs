@@ -25,7 +25,8 @@ async fn sequencer(cluster: &Cluster, agent: &Agent) -> String {
 async fn a_lock_moves_from_a_killed_holder_to_another() {
     let cluster = Cluster::new();
     let mut servers = cluster.three().await;
-    let (mut first, second) = (cluster.client(4), cluster.client(5));
+    let mut first = cluster.client(4);
+    let second = cluster.client(5);
     for client in [&first, &second] {
         until("its node in the catalog", async || {
             let path = format!("/v1/health/node/{}", client.name);

@@ -85,7 +85,8 @@ fn token(signer: &Signer, subject: &str) -> String {
 async fn keys_at_a_url_follow_rotation_an_outage_and_a_change_of_leader() {
     let mut setup = Setup::new(3).await;
     let [old, new] = [(); 2].map(|()| Signer::new().unwrap());
-    let (by_old, by_new) = (token(&old, "web"), token(&new, "db"));
+    let by_old = token(&old, "web");
+    let by_new = token(&new, "db");
     setup.publish(&old);
     setup
         .create_method(json!({"JWKSURL": setup.issuer.url, "JWKSCACert": setup.ca, "JWKSCacheDuration": 1_000_000_000}))
@@ -150,8 +151,10 @@ async fn a_method_is_stored_only_with_a_usable_url_and_takes_every_kind_of_key()
 
 #[tokio::test]
 async fn discovery_binds_the_issuer() {
-    let (setup, signer) = (Setup::new(1).await, Signer::new().unwrap());
-    let (url, keys) = (setup.issuer.url.clone(), key_set(&signer));
+    let setup = Setup::new(1).await;
+    let signer = Signer::new().unwrap();
+    let url = setup.issuer.url.clone();
+    let keys = key_set(&signer);
     let document = json!({"issuer": url, "jwks_uri": format!("{url}/keys")}).to_string();
     let discovery = "/.well-known/openid-configuration";
     setup.issuer.serve(move |request| (200, if request.path.ends_with(discovery) { &document } else { &keys }.clone()));
@@ -215,14 +218,16 @@ fn api_server(request: &Request, reviewer: &str, users: &[(String, &str)]) -> (u
 
 #[tokio::test]
 async fn kubernetes_reviews_service_account_tokens() {
-    let (setup, signer) = (Setup::new(1).await, Signer::new().unwrap());
+    let setup = Setup::new(1).await;
+    let signer = Signer::new().unwrap();
     let names = [
         "system:serviceaccount:shop:web",
         "system:serviceaccount:shop:renamed",
         "system:serviceaccount:lab:web",
         "admin",
     ];
-    let (users, reviewer) = (names.map(|name| (token(&signer, name), name)), token(&signer, "reviewer"));
+    let users = names.map(|name| (token(&signer, name), name));
+    let reviewer = token(&signer, "reviewer");
     let known = (reviewer.clone(), users.clone());
     setup.issuer.serve(move |request| api_server(request, &known.0, &known.1));
     let method = |arguments: &[&str]| {
@@ -232,7 +237,8 @@ async fn kubernetes_reviews_service_account_tokens() {
     let host = format!("-kubernetes-host={}", setup.issuer.url);
     let (code, _, error) = method(&["create", "-type=kubernetes", &host]);
     assert!(code == 1 && error.contains("Missing required '-kubernetes-ca-cert' flag"), "{error}");
-    let (ca, wrong) = (format!("-kubernetes-ca-cert={}", setup.ca), token(&signer, "wrong"));
+    let ca = format!("-kubernetes-ca-cert={}", setup.ca);
+    let wrong = token(&signer, "wrong");
     let (code, _, error) =
         method(&["create", "-type=kubernetes", &host, &ca, "-kubernetes-service-account-jwt", &wrong]);
     assert_eq!(code, 0, "{error}");

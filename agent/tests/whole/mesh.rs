@@ -41,7 +41,8 @@ async fn a_sidecar_keeps_its_port_follows_the_defaults_and_goes_with_its_service
     assert!(status == 403 && denial.contains("web-sidecar-proxy"), "{denial}");
     assert_eq!(read(&secure, &agent, &secure.root, "/v1/agent/services").await.unwrap(), json!({}));
 
-    let (web, db) = (identity(&secure, "web").await, identity(&secure, "db").await);
+    let web = identity(&secure, "web").await;
+    let db = identity(&secure, "db").await;
     secure.put(&agent, &web, register, with_sidecar("web", "")).await;
     secure.configure(&agent, "db.json", json!({"service": with_sidecar("db", &db)})).await;
     proxy_ports(&secure, &agent, "db", &[21001]).await;
@@ -95,7 +96,8 @@ async fn a_restore_brings_back_entries_and_both_roots() {
     let saved = state(&secure, &before).await.unwrap();
     assert_eq!((saved.0.as_array().unwrap().len(), saved.1["Roots"].as_array().unwrap().len()), (200, 2));
 
-    let (file, token) = (secure.cluster.dir.join("backup").display().to_string(), format!("-token={}", secure.root));
+    let file = secure.cluster.dir.join("backup").display().to_string();
+    let token = format!("-token={}", secure.root);
     assert_eq!(lictor(Some(&before), &["snapshot", "save", &token, &file]).0, 0);
     secure.order("DELETE", "/v1/config/service-intentions/service-7", Value::Null).await;
     rotate(&secure, 521).await;

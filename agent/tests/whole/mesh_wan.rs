@@ -26,7 +26,8 @@ const NOWHERE: u8 = 99;
 
 /// Responds to every request with this text. Aborting it closes its connections too.
 async fn application(ip: Ipv4Addr, text: String) -> JoinHandle<()> {
-    let (listener, text) = (TcpListener::bind((ip, 8080)).await.unwrap(), Bytes::from(text));
+    let listener = TcpListener::bind((ip, 8080)).await.unwrap();
+    let text = Bytes::from(text);
     tokio::spawn(async move {
         let mut connections = JoinSet::new();
         while let Ok((stream, _)) = listener.accept().await {
@@ -146,7 +147,8 @@ impl Federation {
         sidecar["Check"] = json!({"TTL": "1h", "Status": "passing"});
         sidecar["Proxy"]["LocalServiceAddress"] = json!(ip);
         for (port, upstream) in (FIRST..).zip(sidecar["Proxy"]["Upstreams"].as_array_mut().into_iter().flatten()) {
-            (upstream["LocalBindAddress"], upstream["LocalBindPort"]) = (json!(ip), json!(port));
+            upstream["LocalBindAddress"] = json!(ip);
+            upstream["LocalBindPort"] = json!(port);
         }
         let id = format!("{name}{host}");
         let service =
@@ -159,7 +161,9 @@ impl Federation {
 
     /// Its WAN address is the next host.
     async fn mesh_gateway(&self, at: &Datacenter, host: u8, program: &str) -> Proxy {
-        let (lan, wan, name) = (self.cluster.ip(host), self.cluster.ip(host + 1), format!("border-{}", at.name));
+        let lan = self.cluster.ip(host);
+        let wan = self.cluster.ip(host + 1);
+        let name = format!("border-{}", at.name);
         let flags = format!("-gateway=mesh -register -service {name} -address {lan}:8443 -wan-address {wan}:9443");
         self.run(at, host, &name, &self.command(Some(program), host, &flags)).await
     }
@@ -206,9 +210,11 @@ fn upstreams(list: Value) -> Value {
 #[tokio::test]
 async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root() {
     let Some(program) = envoy::program() else { return };
-    let (wan, envoy) = (Federation::new().await, Some(&*program));
+    let wan = Federation::new().await;
+    let envoy = Some(&*program);
     let Federation { dc1, dc2, cluster } = &wan;
-    let (near, far) = (wan.mesh_gateway(dc1, 10, &program).await, wan.mesh_gateway(dc2, 12, &program).await);
+    let near = wan.mesh_gateway(dc1, 10, &program).await;
+    let far = wan.mesh_gateway(dc2, 12, &program).await;
     // It has the name of a gateway, but is none.
     let namesake = json!({"ID": "namesake", "Name": "border-dc2", "Address": cluster.ip(NOWHERE), "Port": 9443});
     wan.put(&dc2.client, "/v1/agent/service/register", namesake).await;

@@ -119,7 +119,8 @@ async fn a_move_is_checked_before_and_verified_afterwards() {
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{OLD_ROOT}" }} }}"#
     );
     let [old, new] = [(1, "old"), (2, "new")].map(|(host, name)| cluster.agent(host, name, &["-dev", &acl]));
-    let (from, root) = (format!("-from={}:8500", old.ip), format!("-token={OLD_ROOT}"));
+    let from = format!("-from={}:8500", old.ip);
+    let root = format!("-token={OLD_ROOT}");
     let restore = async |agent| {
         until("a restore", async || {
             (lictor(Some(agent), &["snapshot", "restore", &root, SNAPSHOT]).0 == 0).then_some(())

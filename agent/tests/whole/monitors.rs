@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_external_instance_is_checked_retained_and_explained() {
     let secure = Secure::new(1).await;
-    let (client, token) = (secure.client(4, "app").await, secure.service_token("db").await);
+    let client = secure.client(4, "app").await;
+    let token = secure.service_token("db").await;
     let ip = secure.cluster.ip(9);
     let endpoint = Endpoint::start(ip).await;
     let config = json!({"monitor": {"allow": [ip]}, "acl": {"tokens": {"monitor": token}}, "dns_config": {"unhealthy": {"db": "all"}}});

@@ -44,6 +44,7 @@ fn agents_of_one_network_find_each_other() {
         return crate::cluster::skipped("this user may not create a network namespace");
     };
     let ended = way(root).unwrap();
-    let (out, err) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
+    let out = String::from_utf8_lossy(&ended.stdout);
+    let err = String::from_utf8_lossy(&ended.stderr);
     assert!(out.contains("found"), "{out}{err}");
 }

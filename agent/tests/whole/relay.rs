@@ -11,7 +11,8 @@ pub async fn relay(from: Ipv4Addr, to: Ipv4Addr, port: u16, rate: Option<u32>) {
     tokio::spawn(async move {
         while let Ok((outer, _)) = listener.accept().await {
             let Ok(inner) = TcpStream::connect((to, port)).await else { continue };
-            let ((mut requests, mut client), (mut responses, mut server)) = (outer.into_split(), inner.into_split());
+            let (mut requests, mut client) = outer.into_split();
+            let (mut responses, mut server) = inner.into_split();
             tokio::spawn(async move { tokio::io::copy(&mut requests, &mut server).await });
             tokio::spawn(async move {
                 let mut buffer = [0; 4096];

@@ -101,7 +101,8 @@ fn lines(path: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_stays_does_not_run_again() {
     let cluster = Cluster::new();
-    let (kept, new) = (cluster.dir.join("kept"), cluster.dir.join("new"));
+    let kept = cluster.dir.join("kept");
+    let new = cluster.dir.join("new");
     let watch = |key: &str, file: &Path| {
         let args = ["sh", "-c", &format!("echo >> {}", file.display())];
         json!({"type": "key", "key": key, "args": args})

@@ -28,7 +28,8 @@ impl Capture {
         let packets = std::thread::spawn({
             let over = Arc::clone(&over);
             move || {
-                let (mut found, mut buffer) = (Vec::new(), vec![0; 1 << 17]);
+                let mut found = Vec::new();
+                let mut buffer = vec![0; 1 << 17];
                 while !over.load(Ordering::Relaxed) {
                     let Ok(length) = (&socket).read(&mut buffer) else { continue };
                     // Ethernet, then IPv4 from or to this network, then the ports of TCP or UDP.

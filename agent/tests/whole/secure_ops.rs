@@ -38,7 +38,8 @@ async fn certificate(secure: &Secure, server: &Agent) -> Option<Vec<u8>> {
 #[test]
 fn the_files_are_valid_and_fit_the_package() {
     let cluster = Cluster::new();
-    let (folder, client) = (cluster.dir.join("secure"), cluster.dir.join("lictor.d"));
+    let folder = cluster.dir.join("secure");
+    let client = cluster.dir.join("lictor.d");
     let steps = succeed(&folder, &["init", "-server=127.0.0.1", "-installed=/etc/lictor.d"]);
     assert!(steps.contains("systemctl enable") && steps.contains("730 days"), "{steps}");
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("server2 to /etc/lictor.d"));
@@ -99,7 +100,8 @@ async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
 #[tokio::test]
 async fn the_ca_is_replaced_in_three_steps() {
     let secure = Secure::new(1).await;
-    let (new, operator) = (&secure.cluster.dir, secure.folder.join("operator"));
+    let new = &secure.cluster.dir;
+    let operator = secure.folder.join("operator");
     assert!(Command::new(LICTOR).args(["tls", "ca", "create"]).current_dir(new).output().unwrap().status.success());
     let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let (ca, key) = ("consul-agent-ca.pem", "consul-agent-ca-key.pem");
@@ -141,7 +143,8 @@ async fn a_revoked_node_loses_its_tokens_and_stays_out_of_the_catalog() {
 #[tokio::test]
 async fn deleting_a_configured_token_warns_that_it_returns() {
     let secure = Secure::new(1).await;
-    let (server, admin) = (&secure.servers[0], secure.token("admin", "acl = \"write\"").await);
+    let server = &secure.servers[0];
+    let admin = secure.token("admin", "acl = \"write\"").await;
     let tokens: Vec<Value> = until("the configured tokens", async || {
         let tokens = secure.order("GET", "/v1/acl/tokens", Value::Null).await;
         tokens.contains("\"DNS\"").then(|| serde_json::from_str(&tokens).unwrap())

@@ -80,7 +80,8 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     let mut server = secondary_server(&secure, 1, &[]).await;
     shows(&secure, &server, "/v1/operator/replication", r#""Running":true"#).await;
 
-    let (near, far) = (secure.client(4, "app1").await, secondary_client(&secure, 14, "web1").await);
+    let near = secure.client(4, "app1").await;
+    let far = secondary_client(&secure, 14, "web1").await;
     let web = secure.service_token("web").await;
     // An agent of the secondary is none of the primary, although that has the root of its chain.
     let leaf = secure.ask(&server, &secure.root, "GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await.1;
@@ -152,7 +153,8 @@ async fn a_secondary_is_maintained_from_the_folder() {
     // An invitation for the primary does not also admit a machine here.
     let dir = secure.invited("web2");
     let mut config: Value = serde_json::from_slice(&fs::read(dir.join("agent.json")).unwrap()).unwrap();
-    (config["datacenter"], config["auto_config"]["server_addresses"]) = (json!("dc2"), json!([servers[0].ip]));
+    config["datacenter"] = json!("dc2");
+    config["auto_config"]["server_addresses"] = json!([servers[0].ip]);
     fs::write(dir.join("agent.json"), config.to_string()).unwrap();
     let stranger = secure.agent(15, "web2", &dir, &[]);
     until("its refusal", async || stranger.log().contains("audience").then_some(())).await;
@@ -167,7 +169,8 @@ async fn a_secondary_is_maintained_from_the_folder() {
 #[tokio::test]
 async fn a_failed_or_repeated_attempt_changes_nothing() {
     let mut secure = Secure::new(1).await;
-    let (folder, server) = (&secure.folder.clone(), server_flag(&secure, 11));
+    let folder = &secure.folder.clone();
+    let server = server_flag(&secure, 11);
     let add = ["add-datacenter", "-datacenter=DC2", &server, "-wan-address=127.0.0.9"];
     let files = || [folder.clone(), folder.join("operator")].map(|dir| fs::read_dir(dir).unwrap().count());
     let before = files();

@@ -51,10 +51,12 @@ impl StandIn {
         let listener = TcpListener::bind((ip, 0)).await.unwrap();
         let url = format!("http{}://{}", if tls.is_some() { "s" } else { "" }, listener.local_addr().unwrap());
         let state = Arc::new(Mutex::new(State { handler: Box::new(|_| (404, String::new())), requests: Vec::new() }));
-        let (shared, tls) = (Arc::clone(&state), tls.map(acceptor));
+        let shared = Arc::clone(&state);
+        let tls = tls.map(acceptor);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (state, tls) = (Arc::clone(&shared), tls.clone());
+                let state = Arc::clone(&shared);
+                let tls = tls.clone();
                 tokio::spawn(async move {
                     match tls {
                         Some(tls) => exchange(tls.accept(stream).await?, &state).await,

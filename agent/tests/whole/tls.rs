@@ -107,7 +107,8 @@ async fn certificates_come_from_the_servers_and_a_service_is_no_agent() {
 
     // The same authority signs for services, and their certificates are given to anyone who may register one.
     let leaf = cluster.json(&server, "/v1/agent/connect/ca/leaf/web").await;
-    let (certificate, key) = (folder.join("web.pem"), folder.join("web-key.pem"));
+    let certificate = folder.join("web.pem");
+    let key = folder.join("web-key.pem");
     write(&certificate, leaf["CertPEM"].as_str().expect("a certificate"));
     write(&key, leaf["PrivateKeyPEM"].as_str().expect("a key"));
     let own = format!("-hcl=tls {{ defaults {{ cert_file = {certificate:?} key_file = {key:?} }} }}");
@@ -167,7 +168,8 @@ async fn keys_of_gossip_change_and_no_event_is_lost() {
     const OLD: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
     const NEW: &str = "gMmNPv8qYvUHYRZ1eVn1Qz0+lZ+XyjVRnIQ9lY5xn7s=";
     let cluster = Cluster::new();
-    let (key, join) = (format!("-encrypt={OLD}"), format!("-retry-join={}", cluster.ip(1)));
+    let key = format!("-encrypt={OLD}");
+    let join = format!("-retry-join={}", cluster.ip(1));
     let first = cluster.agent(1, "server1", &["-server", "-bootstrap-expect=1", &key]);
     cluster.leader(std::slice::from_ref(&first)).await;
     let others = [2, 3].map(|host| cluster.agent(host, &format!("client{host}"), &[&join, &key]));

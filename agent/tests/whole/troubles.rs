@@ -51,7 +51,8 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     assert!(code == 0 && out.contains("web on client4: ready") && out.contains("critical"), "{out}");
 
     let leader = cluster.leader(&servers).await;
-    let (frozen, asked) = ((leader + 1) % 3, (leader + 2) % 3);
+    let frozen = (leader + 1) % 3;
+    let asked = (leader + 2) % 3;
     servers[frozen].signal(Signal::SIGSTOP);
     let name = servers[frozen].name.clone();
     for agent in [&client, &servers[asked]] {

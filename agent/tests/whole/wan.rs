@@ -44,7 +44,8 @@ async fn put(cluster: &Cluster, agent: &Agent, path: &str, body: Value) -> Value
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
     let cluster = Cluster::new();
-    let (home, away) = (server(&cluster, 1, ""), server(&cluster, 11, &joins(&cluster)));
+    let home = server(&cluster, 1, "");
+    let away = server(&cluster, 11, &joins(&cluster));
     let client = cluster.agent(4, "client", &[&format!("-retry-join={}", home.ip)]);
     response(&cluster, &client, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
     let web = json!({"Datacenter": "dc2", "Node": "far", "Address": "192.0.2.7", "Service": {"Service": "web"}});
@@ -64,7 +65,8 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
         cluster.get(&client, "/v1/kv/a?dc=dc2&index=99999&wait=10m"),
         cluster.put(&client, "/v1/kv/a?dc=dc2", "1")
     );
-    let (read, write) = (read.unwrap(), write.unwrap());
+    let read = read.unwrap();
+    let write = write.unwrap();
     assert!(
         read.0 == 500 && read.1.starts_with("datacenter dc2 is unreachable: the last contact was at 2"),
         "{read:?}"
@@ -188,7 +190,8 @@ async fn a_secondary_follows_a_restore_of_its_primary_and_signs_with_an_intermed
 async fn a_datacenter_with_its_own_entries_keeps_them_until_an_operator_starts_replication() {
     let cluster = Cluster::new();
     let config = r#"primary_datacenter = "dc1" connect { enabled = true }"#;
-    let (primary, joining) = (server(&cluster, 1, config), server(&cluster, 11, config));
+    let primary = server(&cluster, 1, config);
+    let joining = server(&cluster, 11, config);
     for (server, name) in [(&primary, "shared"), (&joining, "own")] {
         response(&cluster, server, "", "/v1/agent/connect/ca/roots", (200, "BEGIN")).await;
         put(&cluster, server, "/v1/config", json!({"Kind": "service-defaults", "Name": name})).await;
@@ -215,7 +218,8 @@ async fn a_datacenter_with_its_own_entries_keeps_them_until_an_operator_starts_r
 async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independent_only_on_request() {
     let cluster = Cluster::new();
     let config = r#"primary_datacenter = "dc1" "#;
-    let (mut primary, mut secondary) = (server(&cluster, 1, config), server(&cluster, 11, &(joins(&cluster) + config)));
+    let mut primary = server(&cluster, 1, config);
+    let mut secondary = server(&cluster, 11, &(joins(&cluster) + config));
     let entry = |name: &str| json!({"Kind": "service-defaults", "Name": name});
     let replication = |agent: &Agent, verb| lictor(Some(agent), &["operator", "replication", verb]);
     response(&cluster, &secondary, "", "/v1/operator/replication", (200, r#""Running":true"#)).await;
@@ -309,7 +313,8 @@ async fn two_clusters_of_one_name_report_each_other() {
 async fn a_failed_datacenter_is_known_after_gossip_has_forgotten_it() {
     let cluster = Cluster::new();
     let timing = r#"reconnect_timeout_wan = "1s" gossip_wan { probe_interval = "200ms" probe_timeout = "100ms" }"#;
-    let (mut home, mut away) = (server(&cluster, 1, timing), server(&cluster, 11, &joins(&cluster)));
+    let mut home = server(&cluster, 1, timing);
+    let mut away = server(&cluster, 11, &joins(&cluster));
     response(&cluster, &home, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
     away.kill();
     until("the expiry", async || home.log().contains("has failed for longer than reconnect_timeout_wan").then_some(()))

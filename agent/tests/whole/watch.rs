@@ -28,7 +28,8 @@ impl Reader {
         let next = async {
             loop {
                 while let Some((event, rest)) = self.text.split_once("\n\n") {
-                    let (event, rest) = (event.to_owned(), rest.to_owned());
+                    let event = event.to_owned();
+                    let rest = rest.to_owned();
                     self.text = rest;
                     if !event.starts_with(':') {
                         return event;
@@ -39,7 +40,8 @@ impl Reader {
             }
         };
         let event = tokio::time::timeout(Duration::from_secs(10), next).await.expect("an event in time");
-        let (mut kind, mut data) = (String::new(), String::new());
+        let mut kind = String::new();
+        let mut data = String::new();
         for line in event.lines() {
             let (field, value) = line.split_once(": ").unwrap();
             match field {

@@ -159,14 +159,15 @@ impl Generator<'_> {
             timeout: Some(timeout.into()),
             initial_metadata: server.initial_metadata,
         });
-        let (stat_prefix, include_peer_certificate) =
-            (or(&config.stat_prefix, "response").to_owned(), config.include_peer_certificate);
+        let stat_prefix = or(&config.stat_prefix, "response").to_owned();
+        let include_peer_certificate = config.include_peer_certificate;
         if !is_http {
             let filter =
                 NetworkFilter { stat_prefix, grpc_service, include_peer_certificate, transport_api_version: API_V3 };
             return Ok(Filter::new("network.ext_authz", filter.pack()));
         }
-        let (request, response) = (server.authorization_request, server.authorization_response);
+        let request = server.authorization_request;
+        let response = server.authorization_response;
         let http_service = (!is_grpc).then(|| HttpService {
             server_uri: Some(HttpUri { uri: cluster.clone(), cluster, timeout: Some(timeout.into()) }),
             path_prefix: server.path_prefix,

@@ -134,7 +134,8 @@ impl<'a> Generator<'a> {
 
     /// The name, host and port of each address of a gateway.
     pub(crate) fn gateway_addresses(&self) -> Vec<(&'a str, &'a str, u16)> {
-        let (own, settings) = (&*self.snapshot.registration, self.settings);
+        let own = &*self.snapshot.registration;
+        let settings = self.settings;
         let default = ("default", or(&own.address, own.wildcard()), own.port);
         let tagged = own.tagged_addresses.iter().filter(|_| settings.envoy_gateway_bind_tagged_addresses);
         let named = tagged.chain(&settings.envoy_gateway_bind_addresses);

@@ -89,7 +89,9 @@ impl Generator<'_> {
         let groups = separate.into_iter().map(|offer| (format!("{port}_{}", offer.name), Some(offer), vec![offer]));
         let groups = groups.chain((!shared.is_empty()).then(|| (port.to_string(), None, shared)));
         let chain = |(routes, owner, offers): (String, Option<&Offer<'a>>, Vec<&Offer<'_>>)| {
-            let (mut domains, mut plain, mut optional) = (BTreeSet::new(), Vec::new(), Vec::new());
+            let mut domains = BTreeSet::new();
+            let mut plain = Vec::new();
+            let mut optional = Vec::new();
             for offer in offers {
                 let mut host = virtual_host(offer, port);
                 // Envoy would reject all hosts for a repeated domain.
@@ -156,7 +158,8 @@ fn transport(
     listener: &IngressListener,
     service: Option<&SdsSource>,
 ) -> Option<TransportSocket> {
-    let (own, common) = (listener.tls.clone().unwrap_or_default(), &ingress.entry.tls);
+    let own = listener.tls.clone().unwrap_or_default();
+    let common = &ingress.entry.tls;
     let sources = [service, own.sds.as_ref(), common.sds.as_ref()];
     let first =
         |field: fn(&SdsSource) -> &String| sources.into_iter().flatten().find_map(|sds| given(field(sds).clone()));

@@ -42,7 +42,8 @@ impl Filter {
     /// Gets its rules by ECDS, so that they apply to the next request on open connections. Without any, it denies.
     fn discovered_rbac(name: String) -> Self {
         let denial = HttpRbac { rules: Some(Rules::default()) }.pack();
-        let (config_source, type_urls) = (Some(ConfigSource::ads(None)), vec![denial.type_url.clone()]);
+        let config_source = Some(ConfigSource::ads(None));
+        let type_urls = vec![denial.type_url.clone()];
         let config_discovery = Some(ExtensionConfigSource { config_source, type_urls, default_config: Some(denial) });
         Self { name, typed_config: None, config_discovery }
     }
@@ -109,7 +110,8 @@ impl Generator<'_> {
             .iter()
             .map(|(service, chain)| (*service, Listener { filter_chains: vec![chain.clone()], ..Listener::default() }));
         let mut encoded = Encoded::with_parts(listener, parts);
-        (encoded.children, encoded.restricts) = (routes, true);
+        encoded.children = routes;
+        encoded.restricts = true;
         self.add(Kind::Listener, &listener.name, encoded)
     }
 
@@ -179,7 +181,8 @@ impl Generator<'_> {
     /// Inserts the filters for intentions and external authorization before the last one.
     pub(crate) fn guard_inbound(&mut self, filters: &mut Vec<Filter>, name: &str, is_http: bool, inbound: &Inbound) {
         for intention in &inbound.intentions.by_source {
-            let (source, destination) = (&intention.source_name, &intention.destination_name);
+            let source = &intention.source_name;
+            let destination = &intention.destination_name;
             let problem = match rbac::invalid_regex(intention) {
                 Some(regex) => format!("{regex:?} is not a supported regular expression"),
                 None if !intention.permissions.is_empty() && !is_http => {
@@ -222,7 +225,8 @@ impl Generator<'_> {
             let mut simpler = intentions.clone();
             for intention in simpler.by_source.iter_mut().filter(|intention| rbac::regexes(intention).next().is_some())
             {
-                (intention.action, intention.permissions) = ("deny".to_owned(), Vec::new());
+                intention.action = "deny".to_owned();
+                intention.permissions = Vec::new();
             }
             encoded.origin = format!("the service-intentions {:?}", first.destination_name);
             encoded.fallbacks.push(("denies the sources that have regular expressions", config(&simpler).pack()));

@@ -9,7 +9,8 @@ use lictor_base::malformed::{Seeds, Verdict};
 
 /// The bytes of a stream. A request survives encoding, and is followed by at most one response of each type.
 pub fn stream(bytes: &[u8]) -> Verdict {
-    let (mut decoder, mut session) = (Decoder::default(), Session::default());
+    let mut decoder = Decoder::default();
+    let mut session = Session::default();
     session.update(Resources::default());
     decoder.push(bytes);
     let mut verdict = Err("no complete request".to_owned());
@@ -46,7 +47,8 @@ pub fn seeds() -> Seeds {
 
 /// The bytes of a state-of-the-world stream. Any name can be parsed, and the responses end.
 pub fn discovery_stream(bytes: &[u8]) -> Verdict {
-    let (mut session, settings) = (discovery::Session::default(), lictor_dns::Settings::default());
+    let mut session = discovery::Session::default();
+    let settings = lictor_dns::Settings::default();
     session.receive(bytes).map_err(|error| error.to_string())?;
     session.token().ok_or("no complete request")?;
     let names: Vec<_> = session.names().map(str::to_owned).collect();

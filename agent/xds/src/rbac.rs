@@ -66,7 +66,8 @@ fn source(roots: &Roots, service: &str) -> Principal {
 
 /// Alternatives. The first permission that matches decides, so each excludes the denials before it.
 fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -> Vec<Permission> {
-    let (mut allowed, mut not_denied) = (Vec::new(), Vec::new());
+    let mut allowed = Vec::new();
+    let mut not_denied = Vec::new();
     for permission in permissions {
         if permission.action == "allow" {
             allowed.push(all([&not_denied[..], &[requests(permission)]].concat()));

@@ -118,7 +118,8 @@ mod tests {
         let request = DeltaDiscoveryRequest { type_url: "t".to_owned(), ..Default::default() };
         let bytes = [frame(&request), frame(&request)].concat();
         for size in 1..=bytes.len() {
-            let (mut decoder, mut requests) = (Decoder::default(), Vec::new());
+            let mut decoder = Decoder::default();
+            let mut requests = Vec::new();
             for chunk in bytes.chunks(size) {
                 decoder.push(chunk);
                 requests.extend(std::iter::from_fn(|| decoder.request().unwrap()));

@@ -77,7 +77,8 @@ impl<'a> Generator<'a> {
     }
 
     fn public_listener(&mut self, inbound: &Inbound) {
-        let (settings, own) = (self.settings, &self.snapshot.registration);
+        let settings = self.settings;
+        let own = &self.snapshot.registration;
         let timeout = |ms: Option<u64>| ms.map(|ms| Duration::from_millis(ms).into());
         let action = RouteAction {
             timeout: timeout(settings.local_request_timeout_ms),
@@ -104,8 +105,10 @@ impl<'a> Generator<'a> {
         outbound: &Outbound,
         leaf: &Leaf,
     ) -> Result<(), OverrideError> {
-        let (name, chain) = (upstream_name(upstream), &outbound.chain);
-        let (listener, mut cluster) = (given(&*config.envoy_listener_json), given(&*config.envoy_cluster_json));
+        let name = upstream_name(upstream);
+        let chain = &outbound.chain;
+        let listener = given(&*config.envoy_listener_json);
+        let mut cluster = given(&*config.envoy_cluster_json);
         if listener.is_some() && chain.nodes.len().max(chain.targets.len()) > 1 {
             return Err(OverrideError::Chain);
         }
@@ -137,7 +140,8 @@ impl<'a> Generator<'a> {
     }
 
     fn upstream_listener(&mut self, upstream: &Upstream, config: &UpstreamConfig, outbound: &Outbound) {
-        let (name, chain) = (upstream_name(upstream), &outbound.chain);
+        let name = upstream_name(upstream);
+        let chain = &outbound.chain;
         let stats = upstream_stats(&upstream.destination_name, &chain.datacenter);
         let (authorized, filters, routes) = if is_http(&chain.protocol) {
             let mut manager = self.routed_manager(&stats, &chain.protocol, &name);
@@ -160,12 +164,14 @@ impl<'a> Generator<'a> {
         let host = or(&upstream.local_bind_address, "127.0.0.1");
         let mut listener = self.listener(&name, host, upstream.local_bind_port, OUTBOUND);
         if upstream.local_bind_port == 0 {
-            let (path, mode) = (&upstream.local_bind_socket_path, or(&upstream.local_bind_socket_mode, "0"));
+            let path = &upstream.local_bind_socket_path;
+            let mode = or(&upstream.local_bind_socket_mode, "0");
             let Ok(mode @ 0..=0o777) = u32::from_str_radix(mode.trim_start_matches("0o"), 8) else {
                 return self
                     .warn(format!("the upstream {name:?} has no listener: write its socket's mode like \"0600\""));
             };
-            (listener.name, listener.address) = (format!("{name}:{path}"), Some(Address::pipe(path, mode)));
+            listener.name = format!("{name}:{path}");
+            listener.address = Some(Address::pipe(path, mode));
         }
         listener.filter_chains.push(FilterChain { filters, ..FilterChain::default() });
         listener.balance(&config.balance_outbound_connections);

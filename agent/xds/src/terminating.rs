@@ -14,10 +14,12 @@ use std::collections::BTreeSet;
 
 impl Generator<'_> {
     pub(crate) fn terminating(&mut self, services: &[Linked]) {
-        let (mut chains, mut names) = (Vec::new(), BTreeSet::new());
+        let mut chains = Vec::new();
+        let mut names = BTreeSet::new();
         let entry = format!("the terminating-gateway {:?}", self.snapshot.registration.service);
         for service in services {
-            let (name, datacenter) = (&service.link.service.name, service.inbound.leaf.datacenter());
+            let name = &service.link.service.name;
+            let datacenter = service.inbound.leaf.datacenter();
             self.origin = format!("{entry}, or the entries of {name:?}");
             for (subset, instances) in &service.instances {
                 let dot = if subset.is_empty() { "" } else { "." };

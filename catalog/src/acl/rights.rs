@@ -142,7 +142,8 @@ mod tests {
     fn rule(text: &str) -> Rule {
         let [kind, name, level] = text.split(' ').collect::<Vec<_>>()[..] else { panic!("{text}") };
         let (word, prefix) = kind.strip_suffix('*').map_or((kind, false), |word| (word, true));
-        let (resource, level) = (Resource::named(word).expect(text), Level::named(level).expect(text));
+        let resource = Resource::named(word).expect(text);
+        let level = Level::named(level).expect(text);
         Rule { resource, name: name.trim_matches('-').to_owned(), prefix, level }
     }
 

@@ -185,7 +185,8 @@ impl Rule {
 /// As it is written in a policy.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, level) = (self.resource.word(), self.level.word());
+        let word = self.resource.word();
+        let level = self.level.word();
         let suffix = if self.prefix { "_prefix" } else { "" };
         match self.resource {
             Resource::Intention => {

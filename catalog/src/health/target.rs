@@ -197,7 +197,8 @@ impl Store {
             }
             Subject::Check(id) if **id != *PING_CHECK && self.is_external(node) => {
                 let mut check = Check::clone(self.check(&node.name, id)?);
-                let (created, status) = (check.create_index, check.status);
+                let created = check.create_index;
+                let status = check.status;
                 (Test::Check(check.definition.take().filter(|it| is_periodic(it))?), created, check, Some(status))
             }
             Subject::Instance(id) => {

@@ -67,10 +67,12 @@ pub(super) fn validate(kind: Kind, meta: &Meta) -> Result<Meta, Invalid> {
 /// Moves the fields of a stored entry to their places. `None` if it has none.
 pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
     meta.keys().find_map(|name| location(name))?;
-    let (mut entry, mut own): (Value, _) = (serde_json::from_str(stored).ok()?, meta.clone());
+    let mut entry: Value = serde_json::from_str(stored).ok()?;
+    let mut own = meta.clone();
     let mut place = |name: &str, value: &str| {
         let (parent, key) = location(name)?;
-        let (key, value) = (find(kind, parent, key)?.0, serde_json::from_str(value).ok()?);
+        let key = find(kind, parent, key)?.0;
+        let value = serde_json::from_str(value).ok()?;
         entry.pointer_mut(parent)?.as_object_mut()?.insert(key.to_owned(), value);
         Some(())
     };

@@ -121,7 +121,8 @@ impl ConfigEntries {
 
 /// Leaves behind the splitters that were only folded into others.
 fn take_reachable(nodes: &mut BTreeMap<String, ChainNode>, start: &str) -> BTreeMap<String, ChainNode> {
-    let (mut reachable, mut pending) = (BTreeMap::new(), vec![start.to_owned()]);
+    let mut reachable = BTreeMap::new();
+    let mut pending = vec![start.to_owned()];
     while let Some(key) = pending.pop() {
         if let Some(node) = nodes.remove(&key) {
             pending.extend(node.successors().cloned());
@@ -207,7 +208,8 @@ impl<'a> Compiler<'a> {
         let service = &self.request.service;
         self.require_protocol(service)?;
         let all = HttpMatch { path_prefix: "/".to_owned(), ..HttpMatch::default() };
-        let (namespace, partition) = (DEFAULT.to_owned(), DEFAULT.to_owned());
+        let namespace = DEFAULT.to_owned();
+        let partition = DEFAULT.to_owned();
         let itself = RouteDestination { service: service.clone(), namespace, partition, ..RouteDestination::default() };
         let rest = Route { matcher: Some(RouteMatch { http: Some(all) }), destination: Some(itself) };
         let mut routes = Vec::new();
@@ -284,7 +286,8 @@ impl<'a> Compiler<'a> {
     }
 
     fn resolver(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
-        let (service, service_subset) = (service.to_owned(), subset.to_owned());
+        let service = service.to_owned();
+        let service_subset = subset.to_owned();
         let datacenter = self.request.datacenter.clone();
         let (found, entry) =
             self.target(TargetReference { service, service_subset, datacenter, peer: String::new() })?;
@@ -367,7 +370,8 @@ impl<'a> Compiler<'a> {
             subset.is_empty() || entry.subsets.contains_key(subset),
             "service {service:?} does not have a subset named {subset:?}"
         );
-        let (own, global) = (self.entries.service_defaults(service), self.entries.proxy_defaults());
+        let own = self.entries.service_defaults(service);
+        let global = self.entries.proxy_defaults();
         self.charge(|| NAME_COPIES * weight(&[service.as_str(), subset, datacenter, peer].concat()))?;
         let external_sni = own.map(|own| &own.external_sni).filter(|sni| !sni.is_empty());
         let external = external_sni.is_some();
@@ -384,7 +388,8 @@ impl<'a> Compiler<'a> {
         let overrides = &self.request.overrides;
         let mut connect_timeout = if entry.connect_timeout.0 > 0 { entry.connect_timeout } else { CONNECT_TIMEOUT };
         if overrides.connect_timeout.0 > 0 && overrides.connect_timeout != connect_timeout {
-            (connect_timeout, self.effective.connect_timeout) = (overrides.connect_timeout, overrides.connect_timeout);
+            connect_timeout = overrides.connect_timeout;
+            self.effective.connect_timeout = overrides.connect_timeout;
         }
         let gateways = [own.map(|own| &own.mesh_gateway), global.map(|global| &global.mesh_gateway)];
         let mut gateway = gateways.into_iter().flatten().find(|gateway| !external && !is_default(*gateway));

@@ -137,7 +137,8 @@ impl<'a> Checker<'a> {
     /// This service, then all whose chains lead to it.
     fn dependents(&mut self, service: &'a str) -> Result<Vec<&'a str>, Invalid> {
         let mut seen = BTreeSet::from([folded(service)]);
-        let (mut found, mut next) = (vec![service], 0);
+        let mut found = vec![service];
+        let mut next = 0;
         while let Some(name) = found.get(next) {
             for row in self.entries.referring_to(name) {
                 let owner = row.entry.name();

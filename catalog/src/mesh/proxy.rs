@@ -159,7 +159,8 @@ impl Proxy {
         if self.destination_service_name == WILDCARD {
             problems.push("Proxy.DestinationServiceName must not be a wildcard for Connect proxy services".to_owned());
         }
-        let (mut destinations, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+        let mut destinations = BTreeSet::new();
+        let mut addresses = BTreeSet::new();
         for upstream in &self.upstreams {
             let Upstream { destination_type, destination_name, destination_peer, datacenter, .. } = upstream;
             let address = upstream.bind_address();
@@ -218,7 +219,8 @@ impl Upstream {
             peer.is_empty() || datacenter.is_empty(),
             "upstream cannot specify both destination peer and datacenter"
         );
-        let (port, path) = (self.local_bind_port != 0, !self.local_bind_socket_path.is_empty());
+        let port = self.local_bind_port != 0;
+        let path = !self.local_bind_socket_path.is_empty();
         ensure!(port || path, "upstream local bind port or local socket path must be defined and nonzero");
         ensure!(
             !(port && path),

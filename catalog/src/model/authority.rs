@@ -51,7 +51,9 @@ pub struct Signing {
 impl Default for Signing {
     fn default() -> Self {
         let hours = |hours: u64| Duration::from_secs(hours * 3600);
-        let (leaf_life, intermediate_life, root_life) = (hours(72), hours(8760), hours(87_600));
+        let leaf_life = hours(72);
+        let intermediate_life = hours(8760);
+        let root_life = hours(87_600);
         Self { leaf_life, intermediate_life, root_life, state: BTreeMap::new() }
     }
 }

@@ -133,7 +133,8 @@ pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadTex
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("${") {
-        let (before, after) = (&rest[..at], &rest[at + 2..]);
+        let before = &rest[..at];
+        let after = &rest[at + 2..];
         if let Some(before) = before.strip_suffix('$') {
             filled.push_str(before);
             filled.push_str("${");

@@ -96,7 +96,8 @@ impl Store {
         if self.holds_only_endpoints() {
             return self.services().collect();
         }
-        let (name, entries) = (folded(service), self.config_entries());
+        let name = folded(service);
+        let entries = self.config_entries();
         let (entry_kind, kind) = match origin {
             Origin::Mesh => (Kind::TerminatingGateway, ServiceKind::TerminatingGateway),
             Origin::Ingress => (Kind::IngressGateway, ServiceKind::IngressGateway),

@@ -212,7 +212,8 @@ fn reads_source(peer: &str, source: &str, may: &dyn Authorizer) -> bool {
 }
 
 fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
-    let (entries, authority) = (store.config_entries(), store.authority());
+    let entries = store.config_entries();
+    let authority = store.authority();
     let trust_domain = authority.map(|authority| format!("{}.consul", authority.trust_domain)).unwrap_or_default();
     let auto_virtual_ips = store.virtual_address(&request.service).iter().map(ToString::to_string).collect();
     let chain = entries.compile(request, &trust_domain).map(|chain| Box::new(Chain { auto_virtual_ips, ..chain }));

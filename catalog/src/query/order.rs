@@ -46,7 +46,8 @@ pub fn bring_zone(instances: &mut [Instance], own: &Locality) {
     };
     let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
     let is_own = |instance: &Instance| instance.service.extension.locality.as_ref() == Some(own);
-    let (near, all) = (weight(&mut instances.iter().filter(|one| is_own(one))), weight(&mut instances.iter()));
+    let near = weight(&mut instances.iter().filter(|one| is_own(one)));
+    let all = weight(&mut instances.iter());
     if near * zones * (100 + OVERLOAD) >= all * 100 {
         instances.sort_by_key(|instance| !is_own(instance));
     }

@@ -38,7 +38,8 @@ impl SummaryQuery {
         may: &dyn Authorizer,
         budget: &mut Budget,
     ) -> Result<(Index, Summary), Overrun> {
-        let ((index, nodes), entries) = (dump::all(store, may), store.config_entries());
+        let (index, nodes) = dump::all(store, may);
+        let entries = store.config_entries();
         let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
         let gateways = gateways.map(|row| row.entry.name()).filter(|name| may.service_read(name));
         let subject = self.subject.as_deref();

@@ -67,14 +67,20 @@ impl Store {
 
     fn finish_move(&mut self, id: u64, count: u64, delayed: &[String], change: &mut Change) -> Result<(), Refusal> {
         let consul = self.take_staged(id, count)?;
-        let (mut merged, last) = (self.clone(), consul.highest_index());
-        (merged.index, merged.lift) = (consul.index, consul.lift);
-        (merged.kv, merged.sessions, merged.prepared) = (consul.kv, consul.sessions, consul.prepared);
-        (merged.acl, merged.mesh.entries) = (consul.acl, consul.mesh.entries);
+        let mut merged = self.clone();
+        let last = consul.highest_index();
+        merged.index = consul.index;
+        merged.lift = consul.lift;
+        merged.kv = consul.kv;
+        merged.sessions = consul.sessions;
+        merged.prepared = consul.prepared;
+        merged.acl = consul.acl;
+        merged.mesh.entries = consul.mesh.entries;
         merged.kv.carry_over(|_| self.time_ms);
         self.replace(merged, id, change);
         if let Some(bridge) = self.bridge.as_mut().map(Arc::make_mut) {
-            (bridge.phase, bridge.index) = (Phase::Finished(last), change.index);
+            bridge.phase = Phase::Finished(last);
+            bridge.index = change.index;
         }
         let sessions: Vec<_> = self.sessions.iter().cloned().collect();
         // Consul does not say how long a delay still runs.
@@ -92,7 +98,8 @@ impl Store {
         let checks = session.node_checks.iter_mut().chain(session.service_checks.iter_mut().map(|check| &mut check.id));
         checks.filter(|id| id.as_str() == MIRROR).for_each(|id| *id = CheckId::from(SERF_HEALTH));
         self.sessions.remove(session.id);
-        let (id, is_valid) = (session.id, self.admit_session(&session).is_ok());
+        let id = session.id;
+        let is_valid = self.admit_session(&session).is_ok();
         self.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms: self.time_ms });
         if !is_valid {
             self.end_session(id, change);

@@ -71,7 +71,8 @@ const fn counts(told_ms: u64, now_ms: u64) -> bool {
 impl Store {
     /// Takes what is asked for on a node.
     pub(super) fn depend(&mut self, node: &NodeName, on: &[Dependency], change: &mut Change) -> Result<(), Refusal> {
-        let (key, now_ms) = (node.folded(), self.time_ms);
+        let key = node.folded();
+        let now_ms = self.time_ms;
         if self.nodes.get(&key).is_none() {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
@@ -85,7 +86,8 @@ impl Store {
             let names = [Arc::clone(&key), by.folded(), service.folded()];
             if at(&self.dependencies.rows, &names.each_ref().map(|name| &**name)).is_none() {
                 let Some(left) = room.checked_sub(1) else { continue };
-                (room, changed) = (left, true);
+                room = left;
+                changed = true;
             }
             self.dependencies.insert(names, now_ms);
         }

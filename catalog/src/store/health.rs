@@ -164,9 +164,11 @@ impl Store {
             return Some(row);
         }
         if matches!(row.state, State::Passing | State::Maintenance) {
-            (row.failed_ms, row.is_expired) = (Some(self.time_ms), false);
+            row.failed_ms = Some(self.time_ms);
+            row.is_expired = false;
         }
-        (row.state, row.reachability) = (State::Departed(self.time_ms), None);
+        row.state = State::Departed(self.time_ms);
+        row.reachability = None;
         (row.has_passed && self.node(node).is_none()).then_some(row)
     }
 
@@ -202,7 +204,8 @@ impl Store {
                     row.is_flapping =
                         row.has_passed && row.failed_ms.is_some_and(|ms| self.time_ms.saturating_sub(ms) < FLAPPING_MS);
                 }
-                (row.failed_ms, row.is_expired) = (Some(self.time_ms), false);
+                row.failed_ms = Some(self.time_ms);
+                row.is_expired = false;
             }
             _ => {}
         }
@@ -211,7 +214,8 @@ impl Store {
             row.has_passed &= has_returned;
         }
         if state == State::Passing && !row.has_passed {
-            (row.has_passed, row.failed_ms) = (true, None);
+            row.has_passed = true;
+            row.failed_ms = None;
         }
         if self.retention.settings_of(&row.pool).is_probed {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
@@ -280,7 +284,8 @@ impl Store {
     fn apply_verdict(&mut self, Verdict { node, subject, target: id, decision }: &Verdict, change: &mut Change) {
         let target = self.target(node, subject.clone()).filter(|target| target.id() == *id && target.takes_verdicts());
         let Some(target) = target else { return };
-        let (check, node) = (target.check(), node.folded());
+        let check = target.check();
+        let node = node.folded();
         let key = Key([Arc::clone(&node), check.service_id.folded()]);
         let is_probed = |row: &Row| self.retention.settings_of(&row.pool).is_probed;
         if matches!(subject, Subject::Instance(_)) && !self.retention.rows.get(&key).is_some_and(is_probed) {

@@ -42,7 +42,8 @@ impl History {
         let output = beginning(&check.output).into();
         let unix_ms = self.zero_ms.saturating_add(log_time_ms);
         let latest = Transition { unix_ms, status: check.status, output };
-        let (node, id) = (check.node.folded(), check.id.folded());
+        let node = check.node.folded();
+        let id = check.id.folded();
         let before = self.of(&node, &id);
         let kept = &before[before.len().saturating_sub(TRANSITIONS_MAX - 1)..];
         let transitions = kept.iter().cloned().chain([latest]).collect();

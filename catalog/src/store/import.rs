@@ -104,7 +104,8 @@ impl Import {
         for policy in built_in() {
             let acl = &mut self.store.acl;
             if acl.policy(policy.id).is_none() && acl.policy_named(&policy.name).is_none() {
-                let (create_index, modify_index) = (self.highest, self.highest);
+                let create_index = self.highest;
+                let modify_index = self.highest;
                 acl.insert(AclRow::Policy(Arc::new(AclPolicy { create_index, modify_index, ..policy })));
             }
         }

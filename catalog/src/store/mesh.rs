@@ -117,7 +117,8 @@ impl Store {
                 if let Err(refusal) = self.delegate_ca(update, *cas, change) {
                     return Outcome::Refused(refusal);
                 }
-                (self.mesh.provider, self.mesh.provider_index) = (Some(Arc::new(provider.clone())), change.index);
+                self.mesh.provider = Some(Arc::new(provider.clone()));
+                self.mesh.provider_index = change.index;
                 let is_new = self.secondary.intermediates.last() != Some(intermediate);
                 self.set_intermediate(is_new.then_some(intermediate), &update.signing);
                 Ok(())

@@ -109,7 +109,8 @@ impl Store {
             }
             _ => return Outcome::Matched(false),
         };
-        (self.secondary.replication, self.secondary.index) = (replication.map(Arc::new), change.index);
+        self.secondary.replication = replication.map(Arc::new);
+        self.secondary.index = change.index;
         Outcome::Matched(true)
     }
 

@@ -154,7 +154,8 @@ impl Retention {
 
     /// Retains or releases one instance, and returns it; `None` once exactly the best ones are retained.
     pub(super) fn rebalance(&mut self, pool: &PoolKey, index: Index) -> Option<Key<2>> {
-        let (needed, [spare, retained]) = (self.shortfall(pool), &self.pools.get(pool)?.ranked);
+        let needed = self.shortfall(pool);
+        let [spare, retained] = &self.pools.get(pool)?.ranked;
         let ((_, key), retained) = match (spare.get_max(), retained.get_min()) {
             (Some(best), _) if retained.len() < needed => (best.clone(), Some(index)),
             (best, Some(worst)) if retained.len() > needed || best.is_some_and(|best| best.0 > worst.0) => {

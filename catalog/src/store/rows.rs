@@ -17,7 +17,8 @@ where
     K: Ord + Clone + Send + Sync + 'static,
     V: Clone + Send + Sync + 'static,
 {
-    let (map, mut done) = (map.clone(), None::<K>);
+    let map = map.clone();
+    let mut done = None::<K>;
     Box::new(move |mut payload| {
         let from = done.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;

@@ -139,7 +139,8 @@ impl Store {
 
 /// All rows of all operations, or all failures, so that the client learns at once of everything that it must fix.
 pub(crate) fn each<T>(ops: &[T], mut carry_out: impl FnMut(&T) -> Result<Vec<TxnRow>, TxnFault>) -> TxnResult {
-    let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut failures = Vec::new();
     for (op, what) in ops.iter().enumerate() {
         match carry_out(what) {
             Ok(found) => rows.extend(found),

@@ -12,8 +12,8 @@ const SESSION: Uuid = Uuid::from_u128(1);
 fn cluster(check: &str, status: Status) -> Mesh {
     let mut cluster = Mesh::new();
     cluster.apply(Command::FeatureLevel(13));
-    let (node, checks) =
-        (Node { name: "n".into(), ..Node::default() }, vec![Check { id: check.into(), status, ..Check::default() }]);
+    let node = Node { name: "n".into(), ..Node::default() };
+    let checks = vec![Check { id: check.into(), status, ..Check::default() }];
     cluster.apply(Command::Register(Box::new(Register { node, checks, ..Register::default() })));
     cluster
 }

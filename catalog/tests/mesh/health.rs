@@ -65,7 +65,8 @@ impl Mesh {
     }
 
     fn restore(&mut self, backup: &Store) -> Outcome {
-        let (id, rows) = (self.0.index().0, backup.tables().map(Into::into).collect());
+        let id = self.0.index().0;
+        let rows = backup.tables().map(Into::into).collect();
         self.apply(Command::Restore(RestoreCommand::Begin { id }));
         self.apply(Command::Restore(RestoreCommand::Stage { id, number: 0, rows }));
         self.apply(Command::Restore(RestoreCommand::Commit { id, count: 1 }))
@@ -157,7 +158,8 @@ fn a_proxy_is_not_retained_while_its_service_is_closed_or_in_maintenance() {
 fn a_query_with_only_retained_instances_fails_over() {
     let mut mesh = Mesh::with_minimum("2", 2);
     let mut prepared = PreparedQuery { name: "q".into(), ..PreparedQuery::default() };
-    (prepared.service.service, prepared.service.failover.nearest) = ("web".into(), 1);
+    prepared.service.service = "web".into();
+    prepared.service.failover.nearest = 1;
     mesh.apply(Command::Prepared(PreparedCommand::Create(Box::new(prepared))));
     let execution = Execution { name: "q".into(), ..Execution::default() };
     for node in 0..2 {
@@ -205,7 +207,8 @@ fn the_check_of_reachability_ends_with_its_setting() {
 
 #[test]
 fn a_session_check_follows_the_sessions_of_its_name_from_level_13_on() {
-    let (mut mesh, mut definition) = (Mesh::new(), CheckDefinition::default());
+    let mut mesh = Mesh::new();
+    let mut definition = CheckDefinition::default();
     definition.set_extra([("SessionName".to_owned(), json!("esm"))].into_iter().collect());
     mesh.on_node(
         0,
@@ -247,12 +250,15 @@ proptest! {
 
     #[test]
     fn every_entry_retains_just_enough(steps in prop::collection::vec((0..6_usize, 0..12_u8), 1..60)) {
-        let (mut mesh, mut percent) = (Mesh::with_minimum("50%", 6), 50);
+        let mut mesh = Mesh::with_minimum("50%", 6);
+        let mut percent = 50;
         let mut has_passed: BTreeSet<_> = (0..6).map(|node| node.to_string()).collect();
         let mut view = mesh.0.part(&Scope::Service("web".into()));
-        let (mut history, mut version) = (PartHistory::new(&mesh.0, &view).unwrap(), view.digest());
+        let mut history = PartHistory::new(&mesh.0, &view).unwrap();
+        let mut version = view.digest();
         for (node, step) in steps {
-            let (before, name) = (passing(&mesh.0), node.to_string());
+            let before = passing(&mesh.0);
+            let name = node.to_string();
             match step {
                 0 | 1 => mesh.report(node, Status::Passing, ""),
                 2 => mesh.report(node, Status::Warning, ""),

@@ -80,7 +80,9 @@ impl Mesh {
 }
 
 fn endpoints_query(service: &str, origin: Origin) -> Query {
-    let (service, tags, meta) = (service.to_owned(), Vec::new(), Vec::new());
+    let service = service.to_owned();
+    let tags = Vec::new();
+    let meta = Vec::new();
     Query::Mesh(MeshQuery::Endpoints(EndpointQuery { service, origin, with_checks: true, passing: false, tags, meta }))
 }
 
@@ -301,7 +303,8 @@ fn write() -> impl Strategy<Value = Write> {
 
 /// Every node and target is reachable, every path ends in a resolver, and splits add up but for rounding.
 fn check_shape(chain: &Chain) {
-    let (mut nodes, mut targets) = (BTreeSet::new(), BTreeSet::new());
+    let mut nodes = BTreeSet::new();
+    let mut targets = BTreeSet::new();
     let mut open = vec![(&chain.start_node, 0)];
     while let Some((key, depth)) = open.pop() {
         let node = &chain.nodes[key];

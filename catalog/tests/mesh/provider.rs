@@ -15,9 +15,10 @@ fn update(predecessor: &'static str, id: &'static str, key: &'static str) -> Box
 
 fn delegated() -> (Mesh, MeshCommand) {
     let authority = Arc::new(Authority { key: "signing key".into(), ..Authority::default() });
-    let (provider, intermediate) = ("credentials".to_owned().into(), Intermediate { root: "a".into(), authority });
-    let (mut mesh, command) =
-        (Mesh::new(), MeshCommand::DelegateCa { update: update("", "a", ""), provider, intermediate, cas: None });
+    let provider = "credentials".to_owned().into();
+    let intermediate = Intermediate { root: "a".into(), authority };
+    let mut mesh = Mesh::new();
+    let command = MeshCommand::DelegateCa { update: update("", "a", ""), provider, intermediate, cas: None };
     mesh.apply(Command::FeatureLevel(PROVIDER_LEVEL));
     mesh.write(command.clone()).expect("the first root");
     (mesh, command)

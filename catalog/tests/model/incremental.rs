@@ -123,7 +123,8 @@ proptest! {
 
 #[test]
 fn a_history_forgets_old_versions() {
-    let (scope, mut store) = (Scope::Service("web".to_owned()), Store::default());
+    let scope = Scope::Service("web".to_owned());
+    let mut store = Store::default();
     let mut history = PartHistory::new(&store, &store.part(&scope)).unwrap();
     let mut versions = vec![store.part(&scope).fingerprint().unwrap()];
     for index in 1..=300 {

@@ -100,7 +100,8 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
             question.give_up(needs, settings, out);
             return true;
         };
-        let (socket, shared) = (Arc::clone(&self.socket), Arc::clone(&self.shared));
+        let socket = Arc::clone(&self.socket);
+        let shared = Arc::clone(&self.shared);
         let settings = Arc::clone(settings);
         let begun = shared.source.moment();
         self.runtime.spawn(async move {
@@ -108,7 +109,8 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
             shared.finish(question, needs, place, &settings, &mut out).await;
             let source = peer.asked.map(local::Source::new);
             let source = source.as_ref().map(local::Source::message);
-            let (bytes, flags) = ([io::IoSlice::new(&out)], MsgFlags::MSG_DONTWAIT);
+            let bytes = [io::IoSlice::new(&out)];
+            let flags = MsgFlags::MSG_DONTWAIT;
             // A full socket drops the reply, as a full network would; the client asks again.
             let _ = sendmsg(socket.as_raw_fd(), &bytes, source.as_slice(), flags, Some(&peer.address));
             shared.source.answered(1, begun);
@@ -122,7 +124,8 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         use nix::sys::socket::MultiHeaders;
         let wildcard = self.socket.local_addr().is_ok_and(|own| own.ip().is_unspecified());
         let headers = || MultiHeaders::<SockaddrStorage>::preallocate(BATCH, wildcard.then(local::space));
-        let (mut incoming, mut outgoing) = (headers(), headers());
+        let mut incoming = headers();
+        let mut outgoing = headers();
         let mut questions = vec![[0u8; QUESTION_MAX]; BATCH];
         let mut replies: Vec<Vec<u8>> = vec![Vec::new(); BATCH];
         let mut received: Vec<(usize, Peer)> = Vec::with_capacity(BATCH);
@@ -219,7 +222,8 @@ fn send_batch(
         let end = done + to[done..].iter().take_while(|peer| peer.asked == asked).count();
         let source = asked.map(local::Source::new);
         let source = source.as_ref().map(local::Source::message);
-        let (slices, to) = (&slices[done..end], &addresses[done..end]);
+        let slices = &slices[done..end];
+        let to = &addresses[done..end];
         let sent = nix::sys::socket::sendmmsg(fd, headers, slices, to, source.as_slice(), MsgFlags::empty());
         done += sent.map_or(1, |sent| sent.count().max(1));
     }

@@ -52,13 +52,16 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
 
     /// Returns the encoded response, trimmed to the size that the client accepts.
     async fn answer(&self, request: &Request, query: &Query) -> Vec<u8> {
-        let (shared, client) = (&*self.0, request.src().ip());
-        let (start, settings) = (shared.source.moment(), (shared.settings)());
+        let shared = &*self.0;
+        let client = request.src().ip();
+        let start = shared.source.moment();
+        let settings = (shared.settings)();
         shared.source.asked_by(client);
         let transport = if request.protocol() == Protocol::Udp { Transport::Udp } else { Transport::Tcp };
         let asker = Asker { address: Some(client), ..transport.into() };
         let read = message::interpret(request.metadata, query.clone(), request.edns.as_ref(), asker, &settings);
-        let (mut rng, mut response) = (rng(), Vec::new());
+        let mut rng = rng();
+        let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
         let (outcome, _) = message::respond_traced(read, &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {

@@ -32,7 +32,8 @@ impl Limiter {
             second.unix = unix;
             second.answers.clear();
         }
-        let (network, full) = (network(client), second.answers.len() >= NETWORKS_MAX);
+        let network = network(client);
+        let full = second.answers.len() >= NETWORKS_MAX;
         let is_over = match second.answers.get_mut(&network) {
             Some(answers) => {
                 *answers = answers.saturating_add(1);

@@ -121,7 +121,8 @@ impl Recent {
         let same = self.settings.as_ref().is_some_and(|known| Arc::ptr_eq(known, settings));
         if !same || self.second != second {
             self.replies.clear();
-            (self.settings, self.second) = (Some(Arc::clone(settings)), second);
+            self.settings = Some(Arc::clone(settings));
+            self.second = second;
         }
     }
 
@@ -210,8 +211,10 @@ mod tests {
 
     #[test]
     fn replies_that_are_sent_again_are_those_that_would_be_written() {
-        let (source, settings) = (Versioned(Mutex::new(catalog(TEXT))), Arc::new(Settings::default()));
-        let (mut recent, mut rng) = (Recent::default(), SplitMix64::new(7));
+        let source = Versioned(Mutex::new(catalog(TEXT)));
+        let settings = Arc::new(Settings::default());
+        let mut recent = Recent::default();
+        let mut rng = SplitMix64::new(7);
         let plain = Asker::from(Transport::Udp);
         for round in 0..50_u16 {
             if round == 25 {
@@ -232,7 +235,8 @@ mod tests {
                 let mut asked = question(text);
                 asked.metadata.id = round;
                 let asked = asked.to_vec().expect("encodes");
-                let (mut again, mut anew) = (Vec::new(), Vec::new());
+                let mut again = Vec::new();
+                let mut anew = Vec::new();
                 recent.respond(&asked, plain, &settings, &source, &mut |sides| rng.below(sides), &mut again);
                 message::respond(&asked, plain, &settings, &source, &mut |_| 0, &mut anew);
                 assert_eq!(again[..ID], round.to_be_bytes());
@@ -243,8 +247,11 @@ mod tests {
 
     #[test]
     fn each_instance_comes_first_equally_often() {
-        let (source, settings) = (Versioned(Mutex::new(catalog(TEXT))), Arc::new(Settings::default()));
-        let (mut recent, mut rng, drawn) = (Recent::default(), SplitMix64::new(7), Cell::new(0));
+        let source = Versioned(Mutex::new(catalog(TEXT)));
+        let settings = Arc::new(Settings::default());
+        let mut recent = Recent::default();
+        let mut rng = SplitMix64::new(7);
+        let drawn = Cell::new(0);
         let asked = question("web.service.consul. A").to_vec().expect("encodes");
         let mut firsts: BTreeMap<String, usize> = BTreeMap::new();
         for _ in 0..300 {

@@ -52,7 +52,8 @@ struct Key {
 
 impl Key {
     fn new(message: &Message, transport: Transport, servers: &[SocketAddr]) -> Option<Self> {
-        let (metadata, edns) = (message.metadata, message.edns.as_ref());
+        let metadata = message.metadata;
+        let edns = message.edns.as_ref();
         let mut query = message.queries.first()?.clone();
         query.name = query.name.to_lowercase();
         let dnssec = edns.is_some_and(|edns| edns.flags().dnssec_ok);
@@ -149,7 +150,10 @@ impl Resolver {
             return self.refresh(key, message, settings, now).await;
         };
         let mut refresh = Box::pin({
-            let (resolver, key, message, settings) = (self.clone(), key.clone(), message.clone(), settings.clone());
+            let resolver = self.clone();
+            let key = key.clone();
+            let message = message.clone();
+            let settings = settings.clone();
             async move { resolver.refresh(key, &message, &settings, now).await }
         });
         let is_pending = match timeout(STALE_AFTER, &mut refresh).await {
@@ -168,7 +172,8 @@ impl Resolver {
 
     /// Queries the recursors and caches the reply.
     async fn refresh(&self, key: Key, message: &Message, settings: &settings::Recursors, now: u32) -> Option<Message> {
-        let (flight, transport) = (self.flight(&key), key.transport);
+        let flight = self.flight(&key);
+        let transport = key.transport;
         let asked = || async move {
             self.slots.run(self.failover.query(message, transport, settings), settings.timeout).await?.map(Arc::new)
         };
@@ -273,7 +278,8 @@ mod tests {
     #[tokio::test]
     async fn a_reply_is_used_for_its_time_and_longer_while_there_is_no_new_one() {
         let (settings, server) = recursor(60);
-        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let resolver = Resolver::default();
+        let question = question("www.example.com. A");
         let ttl = async |now: u32| {
             // Only the first question has an answer to wait for.
             let timeout = if now == 1000 { settings.timeout } else { Duration::from_millis(50) };
@@ -318,7 +324,8 @@ mod tests {
 
     #[tokio::test]
     async fn replies_of_former_recursors_are_not_used() {
-        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let resolver = Resolver::default();
+        let question = question("www.example.com. A");
         let recursors = [60, 90].map(|ttl| (ttl, recursor(ttl)));
         for (ttl, (settings, server)) in recursors {
             assert_eq!(resolver.ask(&question, Transport::Udp, &settings, 1000).await.unwrap().answers[0].ttl, ttl);
@@ -329,7 +336,8 @@ mod tests {
     #[tokio::test]
     async fn equal_questions_at_the_same_time_are_one() {
         let (settings, server) = recursor(0);
-        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let resolver = Resolver::default();
+        let question = question("www.example.com. A");
         let ask = || resolver.ask(&question, Transport::Udp, &settings, 1000);
         let (one, other) = tokio::join!(ask(), ask());
         assert!(one.is_some() && other.is_some());
@@ -344,7 +352,8 @@ mod tests {
         });
         let limit = Duration::from_secs(20);
         let settings = settings::Recursors { servers: vec![server.address], random: false, timeout: limit };
-        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let resolver = Resolver::default();
+        let question = question("www.example.com. A");
         let ttl = async |now| resolver.ask(&question, Transport::Udp, &settings, now).await.unwrap().answers[0].ttl;
         release.send(60).unwrap();
         assert_eq!((ttl(1000).await, ttl(2000).await), (60, STALE_TTL));

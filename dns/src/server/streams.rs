@@ -58,7 +58,8 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
         while connections.try_join_next().is_some() {}
         match accepted {
             Ok((stream, from)) if connections.len() < TCP_MAX => {
-                let (admit, shared) = (admit.clone(), Arc::clone(&shared));
+                let admit = admit.clone();
+                let shared = Arc::clone(&shared);
                 connections.spawn(async move {
                     if let Ok(Some(stream)) = timeout(IDLE, admit(stream)).await {
                         converse(stream, from, &Handler(shared)).await;
@@ -77,7 +78,8 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
 /// Answers the questions of one client until it disconnects, is silent for too long, or does not read.
 async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: SocketAddr, handler: &Handler<S, F>) {
     let mut stream = BufReader::new(stream);
-    let (mut question, outbox) = (Vec::new(), Outbox::default());
+    let mut question = Vec::new();
+    let outbox = Outbox::default();
     loop {
         // What the client has asked at once is answered at once.
         let full = outbox.is_full() || !holds_message(stream.buffer());

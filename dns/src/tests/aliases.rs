@@ -49,7 +49,8 @@ impl Source for Partial {
 }
 
 async fn response(source: &Partial, query: &str) -> String {
-    let (settings, mut out) = (Settings::default(), Vec::new());
+    let settings = Settings::default();
+    let mut out = Vec::new();
     let query = question(query).to_vec().unwrap();
     let outcome = respond(&query, Transport::Tcp, &settings, source, &mut |_| 0, &mut out);
     if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {

@@ -89,7 +89,8 @@ fn a_node_answers_whatever_its_health() {
         node ext www.example.com
     ";
     let name = "n1.node.consul.";
-    let (a, txt) = (format!("{name} 0 A 10.0.0.1"), format!("{name} 0 TXT k=v"));
+    let a = format!("{name} 0 A 10.0.0.1");
+    let txt = format!("{name} 0 TXT k=v");
     check(nodes, "n1.node.consul. ANY", &["NOERROR aa", &a, &txt]);
     check(nodes, "n1.node.consul. TXT", &["NOERROR aa", &txt]);
     check(nodes, "n1.node.consul. AAAA", &["NOERROR aa", &format!("ad {txt}")]);
@@ -209,7 +210,8 @@ fn host_names_become_aliases_unless_there_are_addresses() {
     );
     check(services, "db.service.consul. A", &["NOERROR aa", &cname("db", "db.example.com.")]);
     check(services, "db.service.consul. SRV", &["NOERROR aa", "db.service.consul. 0 SRV 1 1 5432 db.example.com."]);
-    let (there, back) = (cname("loop", "loop2.service.consul."), cname("loop2", "loop.service.consul."));
+    let there = cname("loop", "loop2.service.consul.");
+    let back = cname("loop2", "loop.service.consul.");
     let settings = Settings { udp_answer_limit: 8, ..Settings::default() };
     check_with(&settings, services, "loop.service.consul. A", &["NOERROR aa", &there, &back, &there, &back]);
 }
@@ -294,7 +296,8 @@ fn each_family_gets_its_own_address() {
         service n1 web web 80
         service n1 own own 80 addr=10.0.0.9
     ";
-    let (v4, v6) = ("0 A 10.0.0.1", "0 AAAA 2001:db8::1");
+    let v4 = "0 A 10.0.0.1";
+    let v6 = "0 AAAA 2001:db8::1";
     let hex = "20010db8000000000000000000000001.addr.dc1.consul.";
     for name in ["n1.node.consul.", "web.service.consul."] {
         check(catalog, &format!("{name} A"), &["NOERROR aa", &format!("{name} {v4}")]);

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 /// How often each address comes first in 10,000 answers, in percent.
 fn firsts(store: &Store, settings: &Settings, text: &str) -> HashMap<String, u32> {
-    let (source, mut rng) = (Whole(store.clone()), SplitMix64::new(7));
+    let source = Whole(store.clone());
+    let mut rng = SplitMix64::new(7);
     let question = question(text).to_vec().expect("encodes");
     let mut counts: HashMap<String, u32> = HashMap::new();
     for _ in 0..10_000 {
@@ -116,7 +117,8 @@ fn answers_are_cached_for_no_longer_than_nothing_has_changed() {
 fn a_limited_client_is_sent_to_tcp_unless_a_cookie_proves_its_address() {
     use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
     let text: String = (1..=50).map(|n| format!("node n{n} 10.0.0.{n}\nservice n{n} web web 80\n")).collect();
-    let (source, settings) = (Whole(catalog(&text)), Settings::default());
+    let source = Whole(catalog(&text));
+    let settings = Settings::default();
     let ask = |question: &Message, answer_max| {
         let asker = Asker { transport: Transport::Udp, address: None, answer_max };
         let mut out = Vec::new();

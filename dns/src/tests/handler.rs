@@ -22,7 +22,8 @@ fn decoded(response: &[u8]) -> Message {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn hickorys_server_gives_the_same_responses() {
     let (mut udp, tcp) = bind((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap();
-    let (udp, address) = (udp.remove(0), tcp.local_addr().unwrap());
+    let udp = udp.remove(0);
+    let address = tcp.local_addr().unwrap();
     udp.set_nonblocking(true).and_then(|()| tcp.set_nonblocking(true)).unwrap();
     let store = catalog(TEXT);
     let handler = Server::new(Arc::<Settings>::default, Arc::new(Whole(store.clone()))).handler();
@@ -48,7 +49,8 @@ async fn hickorys_server_gives_the_same_responses() {
 fn damaged_queries_get_the_same_bytes_as_without_the_handler() {
     let source = Whole(catalog(TEXT));
     served(Settings::default(), Whole(catalog(TEXT)), |address| {
-        let (mut stream, mut expected) = (connect(address), Vec::new());
+        let mut stream = connect(address);
+        let mut expected = Vec::new();
         stream.set_nodelay(true).unwrap();
         for valid in QUESTIONS.map(encoded) {
             let prefixes = (0..=valid.len()).map(|len| valid[..len].to_vec());

@@ -84,7 +84,8 @@ fn first(
     let bytes = message.to_vec().expect("encodes");
     let mut firsts: Vec<String> = Vec::new();
     for seed in 0..40 {
-        let (mut out, asker) = (Vec::new(), Asker { transport: Transport::Udp, address, answer_max: None });
+        let mut out = Vec::new();
+        let asker = Asker { transport: Transport::Udp, address, answer_max: None };
         respond(&bytes, asker, settings, &Whole(store.clone()), &mut |sides| seed % sides, &mut out);
         let reply = Message::from_vec(&out).expect("decodes");
         assert_eq!((reply.metadata.response_code, reply.answers.len()), (ResponseCode::NoError, 2));

@@ -10,7 +10,8 @@ use std::fmt::Write;
 
 fn many(instances: usize) -> String {
     (0..instances).fold(String::new(), |mut text, n| {
-        let (high, low) = (n / 250, n % 250 + 1);
+        let high = n / 250;
+        let low = n % 250 + 1;
         writeln!(text, "node n{n} 10.0.{high}.{low} meta=some-key:some-value\nservice n{n} web web 80")
             .expect("a String");
         text
@@ -126,7 +127,9 @@ fn every_instance_gets_its_turn() {
     use crate::message::respond;
     let source = Whole(catalog(&many(10)));
     let bytes = question("web.service.consul. A").to_vec().expect("encodes");
-    let (mut seen, mut state, mut out) = (BTreeSet::new(), 1u64, Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut state = 1u64;
+    let mut out = Vec::new();
     for _ in 0..200 {
         let mut rng = |sides: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

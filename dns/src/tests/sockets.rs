@@ -90,8 +90,10 @@ fn check(source: impl Source, questions: &[&str]) -> Vec<String> {
         let mut stream = connect(address);
         let replies = questions.iter().map(|text| {
             let bytes = question(text).to_vec().expect("encodes");
-            let (udp, tcp) = (over_udp(address, &bytes), over_tcp(&mut stream, &bytes));
-            let (udp, tcp) = (Message::from_vec(&udp).expect("decodes"), Message::from_vec(&tcp).expect("decodes"));
+            let udp = over_udp(address, &bytes);
+            let tcp = over_tcp(&mut stream, &bytes);
+            let udp = Message::from_vec(&udp).expect("decodes");
+            let tcp = Message::from_vec(&tcp).expect("decodes");
             assert_eq!(udp, tcp, "{text}");
             written(&udp)
         });
@@ -177,7 +179,8 @@ fn a_taken_port_is_named_with_what_to_do() {
 fn recursors_are_asked_for_what_is_outside_the_domain() {
     let broken = NameServer::start(|_, question| Some(reply(question, ResponseCode::ServFail, Vec::new())));
     let works = NameServer::start(|_, question| {
-        let (query, name) = (&question.queries[0], |text| Name::from_ascii(text).expect("a name"));
+        let query = &question.queries[0];
+        let name = |text| Name::from_ascii(text).expect("a name");
         let data = match (query.name().to_ascii().as_str(), query.query_type()) {
             ("www.example.com." | "db.example.com.", RecordType::A) => RData::A(A::new(192, 0, 2, 1)),
             ("9.2.0.192.in-addr.arpa.", RecordType::PTR) => RData::PTR(PTR(name("mail.example.com."))),

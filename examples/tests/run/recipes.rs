@@ -119,7 +119,8 @@ async fn leaders_follow_each_other_in_the_order_of_their_candidacy() {
         }
     }
     kill_some(&mut crowd, 2..CLIENTS - 1, 5).await;
-    let (mut leader, mut woken) = (0, 0);
+    let mut leader = 0;
+    let mut woken = 0;
     while let Some(next) = crowd.after(leader) {
         if rand::rng().random_ratio(1, 4) {
             crowd.kill(leader).await;

@@ -46,7 +46,8 @@ impl Issuers {
 
     /// Fetches and caches the keys of an auth method that is being written.
     pub(crate) async fn load(&self, source: &KeySource) -> Result<(), FetchError> {
-        let (keys, now) = (source.fetch(&*self.transport).await?, self.transport.now());
+        let keys = source.fetch(&*self.transport).await?;
+        let now = self.transport.now();
         self.key_sets.get(source, now).0.store(keys, now);
         Ok(())
     }
@@ -148,7 +149,8 @@ impl Rate {
     fn admits(&self, now: Instant) -> bool {
         let (end, count) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if now >= *end {
-            (*end, *count) = (now + Duration::from_secs(1), 0);
+            *end = now + Duration::from_secs(1);
+            *count = 0;
         }
         *count = count.saturating_add(1);
         *count <= REVIEWS_MAX

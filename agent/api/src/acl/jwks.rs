@@ -130,9 +130,12 @@ impl KeyCache {
     }
 
     async fn update(self: Arc<Self>, source: KeySource, transport: Arc<dyn Transport>) {
-        let (result, now) = (source.fetch(&*transport).await, transport.now());
+        let result = source.fetch(&*transport).await;
+        let now = transport.now();
         let failure = result.map(|keys| self.store(keys, now)).err();
         let mut state = self.lock();
-        (state.attempted, state.failure, state.running) = (Some(now), failure, None);
+        state.attempted = Some(now);
+        state.failure = failure;
+        state.running = None;
     }
 }

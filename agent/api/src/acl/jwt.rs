@@ -292,7 +292,9 @@ impl Trust {
         }
         #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64).filter(|seconds| *seconds != 0);
-        let (issued, begins, ends) = (time("iat"), time("nbf"), time("exp"));
+        let issued = time("iat");
+        let begins = time("nbf");
+        let ends = time("exp");
         let begun = issued.max(begins);
         let ends = match (ends, begun) {
             (Some(ends), _) => ends,

@@ -139,7 +139,8 @@ impl Rules {
         body: &Map<String, Value>,
     ) -> Result<(), BadRules> {
         ["policy", "intentions"].into_iter().try_for_each(|field| written_once(body, field))?;
-        let (mut level, mut intentions) = ("", "");
+        let mut level = "";
+        let mut intentions = "";
         for (field, value) in body {
             let text = value.as_str().unwrap_or_default();
             match field.to_lowercase().as_str() {

@@ -138,7 +138,8 @@ impl Speakers {
 
     /// Takes the tokens of a configuration that was read again. Where it says the same as before, what was set since stays.
     pub fn configure(&self, mut new: AgentTokens) {
-        let (mut tokens, mut old) = (write(&self.tokens), write(&self.configured));
+        let mut tokens = write(&self.tokens);
+        let mut old = write(&self.configured);
         for (which, _) in AgentToken::ALL {
             if which.of(&mut new) != which.of(&mut old) {
                 which.of(&mut tokens).clone_from(which.of(&mut new));
@@ -234,7 +235,8 @@ impl Speakers {
     /// # Errors
     /// [`Stranger`].
     pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Identified, Stranger> {
-        let (anonymous, none) = (secret.is_empty(), Grants::default());
+        let anonymous = secret.is_empty();
+        let none = Grants::default();
         let token = if anonymous { acl.token(Token::ANONYMOUS) } else { acl.token_by(&digest(secret)) };
         let token = token.filter(|token| !token.has_expired(now_ms));
         let grants = match token {
@@ -290,7 +292,8 @@ impl Speakers {
         age: Duration,
         now_ms: u64,
     ) -> Option<Result<Arc<Speaker>, Stranger>> {
-        let (mut known, confirmed) = (write(&self.known), requested - age);
+        let mut known = write(&self.known);
+        let confirmed = requested - age;
         let cached = known.speakers.get(secret).cloned();
         let gone = known.gone.get(&digest(secret)).map_or(known.revoked, |at| known.revoked.max(*at));
         let speaker = match cached {

@@ -102,7 +102,8 @@ fn serial() -> Result<[u8; 16], Error> {
 }
 
 fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
-    (params.not_before, params.not_after) = (date(unix_s.saturating_sub(SKEW)), date(unix_s + u64::from(days) * DAY));
+    params.not_before = date(unix_s.saturating_sub(SKEW));
+    params.not_after = date(unix_s + u64::from(days) * DAY);
 }
 
 /// Makes an authority.
@@ -110,7 +111,8 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
 /// # Errors
 /// [`NotSigned`].
 pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
-    let (key, serial) = (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, serial()?);
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let serial = serial()?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, new.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial));
@@ -229,7 +231,8 @@ mod tests {
 
     #[test]
     fn an_authority_signs_for_the_domains_it_is_for() {
-        let (any, limited) = (authority(&[]), authority(&["consul", "localhost"]));
+        let any = authority(&[]);
+        let limited = authority(&["consul", "localhost"]);
         for authority in [&any, &limited] {
             let made = certify(&server(&["server.dc1.consul", "localhost"]), authority, NOW).expect("signed");
             assert!(made.key.starts_with("-----BEGIN EC PRIVATE KEY-----\n"), "{}", made.key.len());
@@ -241,7 +244,8 @@ mod tests {
 
     #[test]
     fn a_key_of_another_authority_and_rubbish_are_told_apart() {
-        let (ours, other) = (authority(&[]), authority(&[]));
+        let ours = authority(&[]);
+        let other = authority(&[]);
         let refused = |certificate: &str, key: &str| {
             let pair = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
             certify(&server(&["a"]), &pair, NOW).expect_err("unusable")

@@ -75,9 +75,11 @@ pub(super) fn self_signed(
     serial: u64,
     unix_s: u64,
 ) -> Result<Authority, Error> {
-    let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s + signing.root_life.as_secs());
+    let not_before = unix_s.saturating_sub(SKEW);
+    let not_after = unix_s + signing.root_life.as_secs();
     let mut params = root(trust_domain)?;
-    (params.not_before, params.not_after) = (date(not_before), date(not_after));
+    params.not_before = date(not_before);
+    params.not_after = date(not_after);
     params.serial_number = Some(serial.into());
     if serial > FIRST_SERIAL {
         // Some verifiers take a cross-signed root for self-signed if it has its issuer's name.
@@ -102,7 +104,8 @@ pub(super) fn self_signed(
 /// The certificate of `new` as signed by `old`, in DER.
 pub(super) fn cross_sign(old: &Authority, new: &Authority) -> Result<Bytes, Error> {
     let mut params = root(new.trust_domain)?;
-    (params.not_before, params.not_after) = (date(new.not_before), date(new.not_after));
+    params.not_before = date(new.not_before);
+    params.not_after = date(new.not_after);
     params.serial_number = Some(SerialNumber::from_slice(&serial_of(&new.certificate)));
     Ok(Bytes::copy_from_slice(&issuer(old)?.cross_sign(params, &new.certificate)?))
 }
@@ -134,8 +137,8 @@ pub enum ImportError {
 /// # Errors
 /// [`ImportError`].
 pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Authority, ImportError> {
-    let (root, key) =
-        (without_key(trust_domain, certificate).ok_or(IssueError::Certificate)?, PrivateKey::from_pem(key)?);
+    let root = without_key(trust_domain, certificate).ok_or(IssueError::Certificate)?;
+    let key = PrivateKey::from_pem(key)?;
     Issuer::new(&root.certificate, &key)?;
     Ok(Authority { key: Bytes::copy_from_slice(key.pkcs8()), ..root })
 }
@@ -146,7 +149,8 @@ pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Author
 pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
     let certificate = der(certificate);
     let (not_before, not_after) = super::agents::validity(&certificate)?;
-    let (id, key_id) = (fingerprint(&certificate), lictor_pki::subject_key_id(&certificate).unwrap_or_default().into());
+    let id = fingerprint(&certificate);
+    let key_id = lictor_pki::subject_key_id(&certificate).unwrap_or_default().into();
     Some(Authority { trust_domain, id, key_id, not_before, not_after, certificate, ..Authority::default() })
 }
 
@@ -198,7 +202,8 @@ pub fn certify_with_names(
     key: &[u8],
     unix_s: u64,
 ) -> Result<Certificate, Error> {
-    let (domain, name) = (trust_domain(authority.trust_domain), utf8_percent_encode(service, SEGMENT));
+    let domain = trust_domain(authority.trust_domain);
+    let name = utf8_percent_encode(service, SEGMENT);
     let uri = format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}");
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri.as_str())?)];
@@ -240,7 +245,8 @@ pub(crate) fn certify_identity(
     key: &[u8],
     unix_s: u64,
 ) -> Result<Vec<u8>, Error> {
-    let (domain, node) = (trust_domain(authority.trust_domain), utf8_percent_encode(&identity.node, SEGMENT));
+    let domain = trust_domain(authority.trust_domain);
+    let node = utf8_percent_encode(&identity.node, SEGMENT);
     let uri = format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{node}");
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -285,9 +291,11 @@ struct Signed {
 
 /// Signs what `params` say of the subject, for use as server and as client.
 fn sign(authority: &Authority, mut params: CertificateParams, key: &[u8], unix_s: u64) -> Result<Signed, Error> {
-    let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s + authority.signing.leaf_life.as_secs());
+    let not_before = unix_s.saturating_sub(SKEW);
+    let not_after = unix_s + authority.signing.leaf_life.as_secs();
     let serial = serial_of(key);
-    (params.not_before, params.not_after) = (date(not_before), date(not_after));
+    params.not_before = date(not_before);
+    params.not_after = date(not_after);
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];

@@ -46,12 +46,14 @@ pub fn limited(signer: &Authority, store: &lictor_catalog::Store, unix_s: u64) -
 pub fn sign(parent: &Authority, datacenter: &str, key: &[u8], unix_s: u64) -> Result<Authority, Error> {
     // It is renewed at half its life, and must outlast the last leaf that it signs.
     let life = parent.signing.intermediate_life.max(parent.signing.leaf_life.saturating_mul(3));
-    let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s.saturating_add(life.as_secs()));
+    let not_before = unix_s.saturating_sub(SKEW);
+    let not_after = unix_s.saturating_add(life.as_secs());
     let key_id = digest::digest(&digest::SHA256, key).as_ref()[..20].to_vec();
     let mut params = root(parent.trust_domain)?;
     params.distinguished_name.push(DnType::OrganizationalUnitName, format!("datacenter {datacenter}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    (params.not_before, params.not_after) = (date(not_before), date(not_after));
+    params.not_before = date(not_before);
+    params.not_after = date(not_after);
     params.serial_number = Some(SerialNumber::from_slice(&serial_of(key)));
     params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
     let certificate = issuer(parent)?.sign(params, &PublicKey(key))?;

@@ -77,7 +77,8 @@ impl Ca<'_> {
         if let Some(stored) = stored(self.store).ok().filter(|stored| stored.server == provider.server) {
             provider.credentials = provider.credentials.or(stored.credentials);
         }
-        let (session, active) = (self.vault.session(&provider).await?, self.store.authority());
+        let session = self.vault.session(&provider).await?;
+        let active = self.store.authority();
         let (trust_domain, serial) = active
             .map_or((self.trust_domain, FIRST_SERIAL), |active| (active.trust_domain, rotation::next_serial(active)));
         let root = session.root(trust_domain, settings, serial).await?;

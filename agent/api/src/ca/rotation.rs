@@ -86,7 +86,8 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
 
 /// A new root like one that is not valid, and so cannot sign it.
 pub(crate) fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
-    let (signing, key_kind) = (active.signing.clone(), lictor_pki::key_kind(&active.certificate));
+    let signing = active.signing.clone();
+    let key_kind = lictor_pki::key_kind(&active.certificate);
     successor(active, &CaSettings { signing, key_kind, ..CaSettings::default() }, true, unix_ms)
 }
 

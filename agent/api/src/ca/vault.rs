@@ -191,7 +191,9 @@ impl Session<'_> {
         }
         let (kind, bits) = settings.key_kind.unwrap_or(("ec", 256));
         let mut request = subject(trust_domain, &format!("Vault root {serial}"));
-        (request["key_type"], request["key_bits"], request["ttl"]) = (kind.into(), bits.into(), life.into());
+        request["key_type"] = kind.into();
+        request["key_bits"] = bits.into();
+        request["ttl"] = life.into();
         self.pki("root/generate/internal", Some(request)).await?;
         self.stored_root(trust_domain).await?.ok_or(VaultError::Response("root"))
     }
@@ -210,7 +212,8 @@ impl Session<'_> {
         request: &str,
     ) -> Result<Authority, VaultError> {
         let mut body = subject(root.trust_domain, &format!("datacenter {datacenter}"));
-        (body["csr"], body["ttl"]) = (request.into(), root.signing.intermediate_life.as_secs().into());
+        body["csr"] = request.into();
+        body["ttl"] = root.signing.intermediate_life.as_secs().into();
         body["max_path_length"] = 0.into();
         self.sign(root, "root/sign-intermediate", body).await
     }

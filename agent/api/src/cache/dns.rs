@@ -88,7 +88,8 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         if !host.facts().config.server {
             return Ok(state.cache().cached(host, scope, max_age).map(DnsRows::from));
         }
-        let (view, now) = (host.view(), host.now());
+        let view = host.view();
+        let now = host.now();
         if view.leader_ahead(now).is_some() {
             return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
         }

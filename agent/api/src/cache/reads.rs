@@ -112,7 +112,8 @@ pub(crate) struct CacheableRead<'a, H> {
 
 impl<'a, H: Host> CacheableRead<'a, H> {
     pub(crate) fn of(host: &'a H, request: &'a RequestContext<'a>) -> Option<Self> {
-        let (call, route) = (request.call, request.route.pattern.template());
+        let call = request.call;
+        let route = request.route.pattern.template();
         let is_cacheable = DISCOVERY.contains(&route) || (MESH.contains(&route) && call.params.has("cached"));
         if call.method != Method::Get || !is_cacheable || options::blocking(host.facts(), call).is_err() {
             return None;

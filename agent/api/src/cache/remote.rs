@@ -189,7 +189,8 @@ async fn request<H: Host>(
 
 /// Has a server of this datacenter fetch a part. Another one may know or reach a datacenter that the first does not.
 async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
-    let (body, servers) = (rpc::encode(&(datacenter, request)), federated_servers(host));
+    let body = rpc::encode(&(datacenter, request));
+    let servers = federated_servers(host);
     let mut error =
         if servers.is_empty() && may_be_federated(host) { Unserved::Unreachable.into() } else { WanError::Unknown };
     for server in servers {

@@ -78,7 +78,8 @@ pub(crate) async fn revalidate<H: Host>(
     request: &RequestContext<'_>,
     read: &CacheableRead<'_, H>,
 ) -> Attempt<Reply> {
-    let (sent, max_age) = (host.now(), read.limits.in_outage());
+    let sent = host.now();
+    let max_age = read.limits.in_outage();
     let mut attempt = client::forward(host, request).await;
     if attempt == Attempt::Unserved(Unserved::NoLeader) && !read.limits.is_stale && !max_age.is_zero() {
         let mut call = Box::new(Call { params: request.call.params.without("max_stale"), ..request.call.clone() });

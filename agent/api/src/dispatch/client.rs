@@ -47,7 +47,8 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
 /// Forwards a request to one server after the other. The refusal of one that is cut off counts only if no other has a
 /// newer state.
 async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
-    let (refusal, unreached) = (&Mutex::new(None), &OnceLock::new());
+    let refusal = &Mutex::new(None);
+    let unreached = &OnceLock::new();
     let ask = |server| async move {
         let reply = match pass_to(host, request, server).await? {
             Attempt::Done(reply) => reply,

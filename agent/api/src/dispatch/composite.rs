@@ -143,7 +143,8 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
         let Some(registered) = host.local().services.get(id.as_str()).cloned() else {
             return wire::own_service(id, None, &read.encoding, datacenter).into();
         };
-        let (mut service, mut watch) = (Service::clone(&registered), None);
+        let mut service = Service::clone(&registered);
+        let mut watch = None;
         if let Some(mut proxy) = Proxy::of(&registered) {
             let (path, params) = defaults_request(&registered, &proxy);
             let reply = match response.take() {

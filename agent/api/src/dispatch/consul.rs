@@ -141,7 +141,9 @@ fn sequencer(reply: Reply) -> Reply {
         return Reply::text(500, "Consul's response is not understood");
     };
     let held = || {
-        let (key, lock_index, session) = (row["Key"].as_str()?, row["LockIndex"].as_u64()?, row["Session"].as_str()?);
+        let key = row["Key"].as_str()?;
+        let lock_index = row["LockIndex"].as_u64()?;
+        let session = row["Session"].as_str()?;
         let sequencer = Sequencer { key: key.to_owned(), lock_index, session: session.parse().ok()? }.to_string();
         Some(json!({"Sequencer": sequencer, "Key": key, "LockIndex": lock_index, "Session": session}).to_string())
     };
@@ -154,7 +156,9 @@ fn sequencer(reply: Reply) -> Reply {
 /// A session for the caller's node. On a mirror, it depends on the mirror's check.
 async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, call: &Call) -> Result<Value, Reply> {
     let plan = {
-        let (view, local, speaker) = (&host.view(), &host.local(), &host.speakers().anyone());
+        let view = &host.view();
+        let local = &host.local();
+        let speaker = &host.speakers().anyone();
         session::create(
             &Context { view, local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker },
             call,

@@ -114,7 +114,8 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
         }
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
-            let (begun, deadline) = (host.now(), deadline(host, budget_ms));
+            let begun = host.now();
+            let deadline = deadline(host, budget_ms);
             rewritten = wan::rewritten(host, route, &call);
             RequestContext {
                 call: rewritten.as_deref().unwrap_or(&call),
@@ -187,7 +188,9 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
     };
     let plan = {
         let local = host.local();
-        let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
+        let facts = host.facts();
+        let now = host.now();
+        let unix_ms = host.unix_ms();
         let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
         composite::with_options(
             host,

@@ -47,7 +47,8 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
 }
 
 pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
-    let (view, may) = (host.view(), Noting::new(&caller.may));
+    let view = host.view();
+    let may = Noting::new(&caller.may);
     let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
     let is_service = |name: &str| is_named("service", name) && may.service_read(name);
     let is_selected = |check: &Check| {

@@ -7,7 +7,8 @@ use crate::host::Host;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn reply<H: Host>(host: &H) -> Reply {
-    let (facts, view) = (host.facts(), host.view());
+    let facts = host.facts();
+    let view = host.view();
     let problem = if !facts.config.server {
         let has_seen_leader = host.state().is_some_and(|state| state.has_seen_leader.load(Relaxed));
         (!has_seen_leader).then_some("this agent has not reached a server with a leader since its start")

@@ -28,7 +28,8 @@ pub(crate) async fn respond<H: Host>(
         WanTopic::Coordinates => coordinate::in_wan,
         WanTopic::Replication => wan::replication_status,
     };
-    let (view, local) = (host.view(), host.local());
+    let view = host.view();
+    let local = host.local();
     let context = Context {
         view: &view,
         local: &local,

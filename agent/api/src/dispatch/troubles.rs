@@ -56,8 +56,10 @@ pub(super) async fn complete<H: Host>(
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Who::Anonymous, May::nothing()),
     };
-    let (active, seen) = (conditions.active(host.now()), Noting::new(&may));
-    let (mut known, mut announced) = (Vec::new(), Vec::new());
+    let active = conditions.active(host.now());
+    let seen = Noting::new(&may);
+    let mut known = Vec::new();
+    let mut announced = Vec::new();
     if !is_remote {
         // This agent's own conditions first: they may be why it knows no leader.
         known = of_this_agent(host, &active, &seen);
@@ -106,7 +108,9 @@ fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireT
 
 /// The leader's response, or else that of any server; `None` if none responds.
 async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static Route>) {
-    let (config, view, params) = (&host.facts().config, host.view(), &call.params);
+    let config = &host.facts().config;
+    let view = host.view();
+    let params = &call.params;
     let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };

@@ -63,7 +63,8 @@ impl<'a, H: Host> Consul<'a, H> {
 
     /// Keeps finding the servers that are frozen or cut off. A blocking query cannot tell those from an idle one.
     pub async fn probe(&self) {
-        let (addresses, call) = (&self.connection.addresses, &self.call(Method::Get, "status/leader", &Value::Null));
+        let addresses = &self.connection.addresses;
+        let call = &self.call(Method::Get, "status/leader", &Value::Null);
         loop {
             let send = |address| self.state.transport.send(&self.connection, address, call);
             let results =
@@ -109,8 +110,10 @@ impl<'a, H: Host> Consul<'a, H> {
     /// # Errors
     /// That of the last attempt.
     pub async fn send(&self, call: &Call, timeout: Duration) -> Result<Reply, SendError> {
-        let (addresses, first) = (&self.connection.addresses, self.state.turn.load(Relaxed));
-        let (mut call, mut error) = (Cow::Borrowed(call), SendError::NotSent("it has no address".to_owned()));
+        let addresses = &self.connection.addresses;
+        let first = self.state.turn.load(Relaxed);
+        let mut call = Cow::Borrowed(call);
+        let mut error = SendError::NotSent("it has no address".to_owned());
         for turn in first..first + addresses.len() {
             let result =
                 unless(sleep(self.host, timeout), self.attempt(&addresses[turn % addresses.len()], &call)).await;
@@ -136,7 +139,8 @@ impl<'a, H: Host> Consul<'a, H> {
     async fn broadcast(&self, call: &Call) -> Result<Vec<Result<Reply, ConsulError>>, SendError> {
         let addresses = self.connection.addresses.iter();
         let attempts = addresses.map(|address| unless(sleep(self.host, TIMEOUT), self.attempt(address, call)));
-        let (mut replies, mut error) = (Vec::new(), timed_out());
+        let mut replies = Vec::new();
+        let mut error = timed_out();
         for result in join_all(attempts).await.into_iter().flatten() {
             match result {
                 Ok(reply) => replies.push(success(call, reply)),
@@ -152,7 +156,8 @@ impl<'a, H: Host> Consul<'a, H> {
     /// As [`Self::list`], if no server gives its list.
     pub async fn members(&self) -> Result<Vec<Value>, ConsulError> {
         let call = self.call(Method::Get, "agent/members", &Value::Null);
-        let (mut members, mut error) = (Vec::new(), ConsulError::Malformed(call.path.clone()));
+        let mut members = Vec::new();
+        let mut error = ConsulError::Malformed(call.path.clone());
         for reply in self.unfiltered(self.broadcast(&call)).await? {
             match reply.and_then(|reply| self.parse::<Vec<Value>>(&call, &reply)) {
                 Ok(rows) => members.extend(rows),
@@ -209,7 +214,8 @@ impl<'a, H: Host> Consul<'a, H> {
     /// # Errors
     /// As [`Self::expect`].
     pub async fn get(&self, target: &str, index: u64) -> Result<(Value, u64), ConsulError> {
-        let (mut call, mut timeout) = (self.call(Method::Get, target, &Value::Null), TIMEOUT);
+        let mut call = self.call(Method::Get, target, &Value::Null);
+        let mut timeout = TIMEOUT;
         call.params.push("consistent", "");
         if index > 0 {
             call.params.push("index", index.to_string());

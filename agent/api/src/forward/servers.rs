@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// The living servers of this datacenter, in random order.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let (members, datacenter) = (&host.local().members, &host.facts().config.datacenter);
+    let members = &host.local().members;
+    let datacenter = &host.facts().config.datacenter;
     let mut servers = match host.state().map(State::servers) {
         Some(known) => known.addresses(members, datacenter),
         None => lictor_core::server::rpc_addresses(members, datacenter),
@@ -61,7 +62,8 @@ pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     operation: Operation,
     ask: impl Fn(SocketAddr) -> F,
 ) -> Result<Attempt<T>, String> {
-    let (mut refusal, mut unserved) = (None, None);
+    let mut refusal = None;
+    let mut unserved = None;
     for server in servers {
         match ask(server).await {
             Ok(Attempt::Done(answer)) => return Ok(Attempt::Done(answer)),
@@ -92,7 +94,8 @@ pub(crate) async fn pass_to<H: Host>(
     request: &RequestContext<'_>,
     server: SocketAddr,
 ) -> Result<Attempt<Reply>, Failed> {
-    let (waiting, deadline) = (request.call.params.has("index"), request.remote_deadline(host));
+    let waiting = request.call.params.has("index");
+    let deadline = request.remote_deadline(host);
     let mut forwarded =
         Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms(host, deadline));
     forwarded.call.token.clone_from(&request.secret);

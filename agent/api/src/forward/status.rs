@@ -8,7 +8,8 @@ use lictor_gossip::MemberStatus;
 
 /// This server's status, for the agent on `node`.
 pub(crate) fn of<H: Host>(host: &H, node: Option<&str>) -> ServerStatus {
-    let (view, now) = (host.view(), host.now());
+    let view = host.view();
+    let now = host.now();
     let is_current = view.caught_up && !view.is_outdated(now) && view.store.feature_level() >= CONDITIONS_LEVEL;
     let node = node.filter(|node| is_current && view.store.node(node).is_some());
     ServerStatus {

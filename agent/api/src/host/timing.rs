@@ -19,7 +19,8 @@ pub(crate) async fn await_store<H: Host>(host: &H, timeout: Duration, holds: imp
     let deadline = host.now() + timeout;
     loop {
         let view = host.view();
-        let (is_met, next) = (holds(&view.store), Index(view.applied.0 + 1));
+        let is_met = holds(&view.store);
+        let next = Index(view.applied.0 + 1);
         drop(view);
         if is_met || host.now() >= deadline || !host.reach(next, deadline).await {
             return is_met;

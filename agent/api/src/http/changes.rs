@@ -28,7 +28,8 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
         let number = options::go_u64(text).and_then(|number| usize::try_from(number).ok());
         number.ok_or_else(|| Reply::text(400, format!("Invalid limit {text:?}")))
     });
-    let (kind, limit) = (kind.transpose()?, limit.transpose()?.unwrap_or(usize::MAX));
+    let kind = kind.transpose()?;
+    let limit = limit.transpose()?.unwrap_or(usize::MAX);
     let about = text("about").map(str::to_owned);
     options::read(context, call, Query::Journal(JournalQuery { since_ms, kind, about, limit }))
 }

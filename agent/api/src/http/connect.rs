@@ -113,7 +113,8 @@ pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, R
     options::here(context, call)?;
     let service = signable(service)?.to_owned();
     let blocking = options::blocking(context.facts, call)?;
-    let (pretty, token) = (super::pretty(context.facts, call), call.secret().to_owned().into());
+    let pretty = super::pretty(context.facts, call);
+    let token = call.secret().to_owned().into();
     Ok(Plan::Leaf(LeafRead { service, blocking, pretty, token }))
 }
 
@@ -181,8 +182,10 @@ fn signable(service: &str) -> Result<&str, Reply> {
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let value = body::<b::Connection>(call)?;
     let object = Object::of(&value).map_err(undecodable)?;
-    let (target, uri) = (object.string("Target"), object.string("ClientCertURI"));
-    let (target, uri) = (target.map_err(undecodable)?, uri.map_err(undecodable)?);
+    let target = object.string("Target");
+    let uri = object.string("ClientCertURI");
+    let target = target.map_err(undecodable)?;
+    let uri = uri.map_err(undecodable)?;
     if target.is_empty() {
         return Err(Reply::text(400, "Target service must be specified"));
     }

@@ -45,7 +45,8 @@ fn given<T: Default + PartialEq>(value: T) -> Option<T> {
 }
 
 fn read_extra(object: &Object<'_>) -> Result<Extra, BadField> {
-    let (text, flag) = (|name| object.string(name).map(given), |name| object.boolean(name).map(given));
+    let text = |name| object.string(name).map(given);
+    let flag = |name| object.boolean(name).map(given);
     Ok(Extra {
         disable_redirects: flag("DisableRedirects")?,
         expect: text("Expect")?,
@@ -87,7 +88,8 @@ pub(super) fn read(object: &Object<'_>) -> Result<CheckDefinition, BadField> {
         deregister_after: object.duration("DeregisterCriticalServiceAfter")?.unwrap_or_default(),
     };
     // A client may write back what a server of an earlier release has shown.
-    let (mut extra, shown) = (serde_json::Map::new(), Value::Object(definition.extra()));
+    let mut extra = serde_json::Map::new();
+    let shown = Value::Object(definition.extra());
     for source in [&Object::of(&shown)?, object] {
         if let Value::Object(fields) = serde_json::json!(read_extra(source)?) {
             extra.extend(fields);

@@ -26,6 +26,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     let name = call.params.get("name").unwrap_or_default().to_owned();
     let blocking = options::blocking(context.facts, call)?;
     let encoding = Encoding { pretty: super::pretty(context.facts, call), ..Encoding::default() };
-    let (subject, consistency) = (Subject::Events { name }, Consistency::Stale);
+    let subject = Subject::Events { name };
+    let consistency = Consistency::Stale;
     Ok(Plan::Read(Read { subject, encoding, consistency, blocking, may: May::default() }))
 }

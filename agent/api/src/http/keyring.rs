@@ -158,7 +158,8 @@ fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
 }
 
 fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Ring {
-    let (mut keys, mut primary_keys) = (BTreeMap::new(), BTreeMap::new());
+    let mut keys = BTreeMap::new();
+    let mut primary_keys = BTreeMap::new();
     for (place, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
         let name = STANDARD.encode(key.reveal());
         if place == 0 {

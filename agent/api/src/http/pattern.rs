@@ -14,7 +14,9 @@ impl Pattern {
     #[must_use]
     pub const fn new(template: &'static str) -> Self {
         let bytes = template.as_bytes();
-        let (mut open, mut close, mut at) = (bytes.len(), bytes.len(), 0);
+        let mut open = bytes.len();
+        let mut close = bytes.len();
+        let mut at = 0;
         while at < bytes.len() {
             match bytes[at] {
                 b'{' => open = at,

@@ -172,7 +172,8 @@ fn judged(service: &ServiceQuery, nearest: i64) -> Result<u32, Reply> {
 /// The type of the template, and its other settings.
 pub fn template(object: &Object<'_>) -> Result<(String, Template), BadField> {
     let Some(object) = object.object("Template")? else { return Ok(Default::default()) };
-    let (regexp, remove_empty_tags) = (object.string("Regexp")?, object.boolean("RemoveEmptyTags")?);
+    let regexp = object.string("Regexp")?;
+    let remove_empty_tags = object.boolean("RemoveEmptyTags")?;
     let kind = object.string("Type")?;
     let template = Template { prefix_match: !kind.is_empty(), regexp, remove_empty_tags };
     Ok((kind, template))

@@ -131,7 +131,9 @@ fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
     let span = parse_duration(&text).map_err(|bad| Reply::text(500, format!("Session TTL '{text}' invalid: {bad}")))?;
     let min = context.facts.config.http_config.session_ttl_min;
     if !span.is_zero() && !(min..=TTL_MAX).contains(&span) {
-        let (min, max, span) = (format_duration(min), format_duration(TTL_MAX), span.as_nanos());
+        let min = format_duration(min);
+        let max = format_duration(TTL_MAX);
+        let span = span.as_nanos();
         return Err(Reply::text(500, format!("Invalid Session TTL '{span}', must be between [{min}={max}]")));
     }
     Ok(Ttl { span: lifetime(span, context.facts.config.http_config.session_ttl_exact), text })

@@ -10,7 +10,8 @@ pub fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     if remote.is_none() {
         options::here(context, call)?;
     }
-    let (consistency, token) = (options::consistency(context, call)?, call.secret().to_owned().into());
+    let consistency = options::consistency(context, call)?;
+    let token = call.secret().to_owned().into();
     Ok(Plan::Stream(match remote {
         Some(datacenter) => Source::RemoteBackup(datacenter.to_owned(), consistency, token),
         None => Source::Backup(consistency, token),

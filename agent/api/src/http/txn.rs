@@ -80,7 +80,9 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", list.len());
         return Err(Reply::text(413, text));
     }
-    let (mut ops, mut places, mut unfit) = (Vec::with_capacity(list.len()), Vec::new(), Vec::new());
+    let mut ops = Vec::with_capacity(list.len());
+    let mut places = Vec::new();
+    let mut unfit = Vec::new();
     for (at, value) in list.iter().enumerate() {
         match operation(context, value) {
             Ok(op) => {
@@ -160,8 +162,11 @@ fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, Wrong> {
 }
 
 fn on_key(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Wrong> {
-    let (verb, key, holder) = (op.verb, op.key.unwrap_or_default(), op.session.unwrap_or_default());
-    let (flags, index) = (op.flags.unwrap_or_default(), Index(op.index.unwrap_or_default()));
+    let verb = op.verb;
+    let key = op.key.unwrap_or_default();
+    let holder = op.session.unwrap_or_default();
+    let flags = op.flags.unwrap_or_default();
+    let index = Index(op.index.unwrap_or_default());
     let value = lictor_config::encoding::base64(&op.value).map_err(|bad| {
         let at = match bad {
             DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
@@ -252,8 +257,10 @@ fn on_service(op: &Object<'_>) -> Result<TxnOp, Wrong> {
     let verb = verb(op, &row, "service")?;
     // Decode the whole row, even where only its name is used, so that a wrong type is always refused.
     let service = registration::read_service(&row)?;
-    let (node, id) = (op.string("Node")?, first(&row, ["ID", "Service"])?);
-    let (node, id) = (named(node, "node")?, named(id, "service name or ID")?);
+    let node = op.string("Node")?;
+    let id = first(&row, ["ID", "Service"])?;
+    let node = named(node, "node")?;
+    let id = named(id, "service name or ID")?;
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Service(node.into(), id.into())),
         Verb::Put(index) => {
@@ -267,8 +274,10 @@ fn on_check(op: &Object<'_>) -> Result<TxnOp, Wrong> {
     let row = row(op, "Check")?;
     let verb = verb(op, &row, "check")?;
     let check = registration::read_check(&row)?;
-    let (node, id) = (row.string("Node")?, first(&row, ["CheckID", "Name"])?);
-    let (node, id) = (named(node, "node")?, named(id, "check name or CheckID")?);
+    let node = row.string("Node")?;
+    let id = first(&row, ["CheckID", "Name"])?;
+    let node = named(node, "node")?;
+    let id = named(id, "check name or CheckID")?;
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {

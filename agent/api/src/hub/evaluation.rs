@@ -217,7 +217,8 @@ impl Evaluation {
 
     fn list(&self) -> Option<Outcome> {
         let Evaluator { datacenter, hasher, thresholds, lists, .. } = &*self.evaluator;
-        let (query, key) = (list::query_of(&self.key)?, &self.key);
+        let query = list::query_of(&self.key)?;
+        let key = &self.key;
         let earlier = lists.take(key);
         if earlier.is_none() && !self.watched {
             return None;
@@ -225,7 +226,8 @@ impl Evaluation {
         let read =
             ListRead { query, key, store: &self.view.store, datacenter, hasher, block_rows: thresholds.block_rows };
         let list = read.encode(earlier);
-        let (filtered, size) = (list.filtered(), list.size());
+        let filtered = list.filtered();
+        let size = list.size();
         let print = needs_print(key, filtered).then(|| list.hash(hasher));
         let outcome = Outcome { index: read.index(), filtered, print, encoded: Some(list.encoded.clone()) };
         lists.put(key.clone(), list, size, self.started);
@@ -233,7 +235,8 @@ impl Evaluation {
     }
 
     fn delta(&self, scope: &Scope, (version, since): (u64, Index), legacy: bool) -> Outcome {
-        let (store, may) = (&self.view.store, &self.key.2);
+        let store = &self.view.store;
+        let may = &self.key.2;
         let key = (scope.clone(), may.clone(), legacy);
         let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, may));
         let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, may)) {

@@ -79,7 +79,8 @@ impl ListRead<'_> {
                 if rows > old.rows_max {
                     return None;
                 }
-                (old.fragment, changed) = (new.fragment, true);
+                old.fragment = new.fragment;
+                changed = true;
             }
         }
         if changed {

@@ -127,7 +127,8 @@ impl Hub {
         queues.groups.remove(&(lane, ticket));
         queues.running[lane as usize].insert(name, ticket);
         group.progress = Progress::Running { next: None, late: BTreeSet::new() };
-        let (lowest, highest) = (group.members.first()?.0, group.members.last()?.0);
+        let lowest = group.members.first()?.0;
+        let highest = group.members.last()?.0;
         let all_wait = group.expired.is_empty() && (key.0.index_rises() || lowest == highest);
         Some(Evaluation {
             group: name,
@@ -195,7 +196,8 @@ impl Hub {
         let oldest = self.queues.oldest_delta().unwrap_or(Ticket::MAX);
         let passed = self.queues.barriers.partition_point(|(ticket, _)| *ticket < oldest);
         for (_, id) in self.queues.barriers.drain(..passed) {
-            let (encoded, view) = (Encoded::bytes(Vec::new()), Arc::clone(&self.view));
+            let encoded = Encoded::bytes(Vec::new());
+            let view = Arc::clone(&self.view);
             answers.push((id, Found { index: Index(0), encoded, filtered: false, view }));
         }
     }

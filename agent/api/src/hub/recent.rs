@@ -86,7 +86,8 @@ impl Cache {
         let key_bytes = self.key_bytes + key_size(&key);
         let fits = bytes <= BYTES_MAX && key_bytes <= KEY_BYTES_MAX && self.found.len() < ANSWERS_MAX;
         if current && fits && !self.found.contains_key(&key) {
-            (self.bytes, self.key_bytes) = (bytes, key_bytes);
+            self.bytes = bytes;
+            self.key_bytes = key_bytes;
             self.found.insert(key, (found.clone(), print));
         }
     }
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn large_queries_count_even_if_their_answers_are_empty() {
-        let (mut cache, view) = (Cache::default(), view(0, 0));
+        let mut cache = Cache::default();
+        let view = view(0, 0);
         for number in 0..10 {
             let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
             let key = (Subject::Catalog(query), Encoding::default(), May::default());

@@ -172,7 +172,8 @@ fn ten_thousand_equal_reads_are_compressed_once() {
         let found = bench.answers.iter().find(|(_, found)| found.encoded.gzip == gzip).map(|(_, found)| found);
         found.expect("an answer").encoded.body.clone()
     };
-    let (plain, compressed) = (body(false), body(true));
+    let plain = body(false);
+    let compressed = body(true);
     for (_, found) in &bench.answers {
         let expected = if found.encoded.gzip { &compressed } else { &plain };
         assert_eq!(found.encoded.body.as_ptr(), expected.as_ptr(), "all get the same bytes");
@@ -209,7 +210,9 @@ fn a_part_is_told_by_its_changes_and_follows_what_a_prepared_query_looks_up() {
         let part = bench.store.part(&scope);
         let subject = Subject::Part { scope: scope.clone(), since: part.last_change() };
         let min_index = Index(part.fingerprint().expect("a part"));
-        let (encoding, may, deadline) = (Encoding::default(), May::default(), Instant(1000));
+        let encoding = Encoding::default();
+        let may = May::default();
+        let deadline = Instant(1000);
         bench.hub.wait(Waiter { id, subject, encoding, may, min_index, deadline }, &mut bench.answers).expect("room");
     };
     wait(&mut bench, 1);
@@ -319,7 +322,8 @@ fn who_waits_for_events_is_answered_by_any_other_last_one() {
         Arc::new(UserEvent { id: Uuid::from_u128(number), time: 1, version: 1, announcement })
     };
     // The index of an event is the XOR of the halves of its id.
-    let (high, low) = (event(9 << 64, "deploy"), event(3 << 64 | 1, "deploy"));
+    let high = event(9 << 64, "deploy");
+    let low = event(3 << 64 | 1, "deploy");
     assert_eq!((high.index(), low.index()), (9, 2));
     let local = |events: &[&Arc<UserEvent>]| {
         let events = events.iter().map(|event| Arc::clone(event)).collect();
@@ -328,7 +332,9 @@ fn who_waits_for_events_is_answered_by_any_other_last_one() {
     let mut bench = Bench::new();
     let wait = |bench: &mut Bench, id, name: &str, index| {
         let subject = Subject::Events { name: name.to_owned() };
-        let (encoding, min_index, deadline) = (Encoding::default(), Index(index), Instant(1000));
+        let encoding = Encoding::default();
+        let min_index = Index(index);
+        let deadline = Instant(1000);
         bench
             .hub
             .wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers)
@@ -394,7 +400,9 @@ fn who_waits_for_an_own_service_is_answered_by_any_other_hash() {
     let mut bench = Bench::new();
     let wait = |bench: &mut Bench, id, service: &str, hash| {
         let subject = Subject::Service { id: service.to_owned() };
-        let (encoding, min_index, deadline) = (Encoding::default(), Index(hash), Instant(1000));
+        let encoding = Encoding::default();
+        let min_index = Index(hash);
+        let deadline = Instant(1000);
         bench
             .hub
             .wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers)
@@ -429,12 +437,16 @@ proptest! {
     #[test]
     fn no_change_of_an_own_service_is_slept_through(steps in proptest::collection::vec((any::<bool>(), 0u16..3), 1..40)) {
         let mut bench = Bench::new();
-        let (mut seen, mut waiting, mut id) = (1, false, 0);
+        let mut seen = 1;
+        let mut waiting = false;
+        let mut id = 0;
         for (asks, port) in steps.into_iter().chain([(true, 0)]) {
             if asks && !waiting {
                 id += 1;
                 let subject = Subject::Service { id: "web".to_owned() };
-                let (encoding, min_index, deadline) = (Encoding::default(), Index(seen), Instant(1000));
+                let encoding = Encoding::default();
+                let min_index = Index(seen);
+                let deadline = Instant(1000);
                 bench.hub.wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers).expect("room");
                 waiting = true;
             } else {
@@ -444,7 +456,8 @@ proptest! {
             }
             for (answered, found) in bench.answers.drain(..) {
                 prop_assert!(waiting && answered == id && found.index.0 != seen, "{found:?}");
-                (seen, waiting) = (found.index.0, false);
+                seen = found.index.0;
+                waiting = false;
             }
             let current = bench.hub.local.services.get("web").map_or(0, |service| wire::content_hash(service));
             prop_assert!(!waiting || seen == current, "waiting with {seen:x}, which is {current:x}");

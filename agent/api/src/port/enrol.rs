@@ -66,7 +66,8 @@ pub enum NotEnrolled {
 /// # Errors
 /// [`NotEnrolled`].
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
-    let ((authority, identity), valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
+    let (authority, identity) = issuer(host, asked)?;
+    let valid_for = (&asked.names[..], &asked.addresses[..]);
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
     certify_identity(&authority, &asked.datacenter, &identity, valid_for, &asked.key, host.unix_ms() / 1000)
         .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
@@ -74,7 +75,8 @@ pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8
 
 /// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
 pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
-    let (config, view) = (&host.facts().config, host.view());
+    let config = &host.facts().config;
+    let view = host.view();
     if !config.certifies_agents() {
         return Err(NotEnrolled::NoCertificates);
     }

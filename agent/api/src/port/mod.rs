@@ -270,18 +270,21 @@ pub async fn serve<H: ClusterMember>(
             return Ok(serve_forwarded(host, forwarded(caller, body)?, batched).await.into());
         }
         Unary::Submit { token } => {
-            let ((submission, token), size) = (with_token(&body, token)?, body.len());
+            let (submission, token) = with_token(&body, token)?;
+            let size = body.len();
             drop(body);
             rpc::encode(&Box::pin(submission::submit(host, caller, Submission { token, ..submission }, size)).await)
         }
         Unary::Identify { age: true } => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
         Unary::Identify { age: false } => {
-            let (view, secret) = (caught_up(host.view())?, decode_request::<String>(&body)?);
+            let view = caught_up(host.view())?;
+            let secret = decode_request::<String>(&body)?;
             rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
         }
         Unary::Part(format) => part(host, caller, format, &body).await?,
         Unary::Remote { age } => {
-            let (from, request) = (caller.remote().ok_or(PortError::NoHello)?, decode_request(&body)?);
+            let from = caller.remote().ok_or(PortError::NoHello)?;
+            let request = decode_request(&body)?;
             drop(body);
             return Ok(Box::pin(wan::serve(host, from, request, age)).await);
         }

@@ -104,7 +104,8 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     // An older snapshot names no datacenter, but that of a secondary names its primary.
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
-    let (id, by) = (host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 }, By::Token(token));
+    let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
+    let by = By::Token(token);
     // No agent can follow into another datacenter.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {

@@ -176,7 +176,8 @@ impl Federation {
             if let Some(last) = server.contact {
                 contact.round_trip = contact.round_trip.min(last.round_trip + last.round_trip / 8);
             }
-            (server.contact, server.silent_at) = (Some(contact), now + SILENCE_MAX);
+            server.contact = Some(contact);
+            server.silent_at = now + SILENCE_MAX;
         }
     }
 
@@ -237,8 +238,8 @@ impl Federation {
         let leads = |server: &Server| now < server.silent_at && server.contact.is_some_and(|last| last.leads);
         let mut ambiguous = self.by_distance();
         ambiguous.retain(|name| self.state().of(name).filter(|(_, server)| leads(server)).count() > 1);
-        let (secondaries, names_primary) =
-            (self.state().secondaries.clone(), self.names_primary.load(Ordering::Relaxed));
+        let secondaries = self.state().secondaries.clone();
+        let names_primary = self.names_primary.load(Ordering::Relaxed);
         WanStatus { ambiguous, view, datacenters, secondaries, names_primary, replication: self.replication().clone() }
     }
 }

@@ -107,7 +107,8 @@ impl LeafCache {
         *used = now;
         let waits = retry.is_some_and(|(at, _)| now < at);
         if !waits && now < cached.due(roots) && cached.suits(unix_ms) {
-            (*retry, *problem) = (None, None);
+            *retry = None;
+            *problem = None;
         }
         (now < cached.due(roots) && (waits || cached.suits(unix_ms))).then(|| Arc::clone(cached))
     }
@@ -125,7 +126,8 @@ impl LeafCache {
     /// same time, the first stays. So does one that is valid sooner than the new one.
     pub(crate) fn insert(&self, mut new: CachedLeaf, unix_ms: u64, rng: &mut Rng) -> Arc<CachedLeaf> {
         let mut leaves = self.lock();
-        let (name, now) = (new.leaf.service.clone(), new.issued);
+        let name = new.leaf.service.clone();
+        let now = new.issued;
         let mut backoff = leaves.get(&name).and_then(|old| old.retry).map_or(RENEWAL_BACKOFF, |(_, backoff)| backoff);
         let retry = (!new.suits(unix_ms)).then(|| (now + backoff.delay(rng), backoff));
         if let Some(Entry { cached: old, .. }) = leaves.get(&name) {
@@ -134,7 +136,8 @@ impl LeafCache {
                 return Arc::clone(old);
             }
             let index = new.leaf.modify_index.max(old.leaf.modify_index + 1);
-            (new.leaf.create_index, new.leaf.modify_index) = (index, index);
+            new.leaf.create_index = index;
+            new.leaf.modify_index = index;
             let is_sooner = unix_ms < old.dates.end && old.dates.start <= new.dates.start;
             let is_better = (is_sooner || old.dates.contains(&unix_ms))
                 && !new.dates.contains(&unix_ms)
@@ -154,7 +157,8 @@ impl LeafCache {
             let oldest = leaves.iter().min_by_key(|(_, entry)| entry.used).map(|(name, _)| name.clone());
             oldest.map(|name| leaves.remove(&name));
         }
-        let (cached, problem) = (Arc::new(new), retry.map(|_| "the leader signs with another date".to_owned()));
+        let cached = Arc::new(new);
+        let problem = retry.map(|_| "the leader signs with another date".to_owned());
         leaves.insert(name, Entry { cached: Arc::clone(&cached), used: now, retry, problem });
         cached
     }
@@ -228,14 +232,16 @@ mod tests {
 
     #[test]
     fn dates_count_too_and_a_wrong_clock_causes_few_renewals() {
-        let (leaves, rng) = (LeafCache::default(), &mut Rng::new(1));
+        let leaves = LeafCache::default();
+        let rng = &mut Rng::new(1);
         let lasting = |now: Instant, dates| CachedLeaf {
             renew_at: Instant(u64::MAX),
             expires: Instant(u64::MAX),
             dates,
             ..cached("web", 3, now.0)
         };
-        let (mut now, mut renewals) = (Instant(0), 0);
+        let mut now = Instant(0);
+        let mut renewals = 0;
         leaves.insert(lasting(now, 0..100), 0, rng);
         assert!(leaves.failed("web", "no leader".to_owned(), now, 100).is_none(), "expired during a pause");
         assert!(leaves.condition(now, 100).expect("reported").detail.ends_with("no leader"));

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn a_silent_leader_is_asked_last_until_it_responds() {
-        let (known, late) = (KnownServers::default(), Instant(1) + SILENCE_MAX);
+        let known = KnownServers::default();
+        let late = Instant(1) + SILENCE_MAX;
         known.responded(server(1), Some(server(2)));
         assert_eq!(order(&known, Instant(0)), [2, 1, 3]);
         known.responded(server(1), Some(server(2)));

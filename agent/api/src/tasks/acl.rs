@@ -52,7 +52,8 @@ pub async fn run<H: Host>(host: &H) {
 async fn delete_expired<H: Host>(host: &H) {
     loop {
         let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
-        let (steady_since_ms, expired) = (host.unix_ms().saturating_sub(steady_ms), expired(host));
+        let steady_since_ms = host.unix_ms().saturating_sub(steady_ms);
+        let expired = expired(host);
         let confirmed_ms = if expired.is_empty() { None } else { date::confirmed_ms(host).await };
         let is_alone = host.view().servers.len() == 1;
         // A single server has measured the whole life of a recent token on its boot clock.
@@ -76,7 +77,8 @@ async fn delete_expired<H: Host>(host: &H) {
 /// The tokens that this server would delete by its own date.
 fn expired<H: Host>(host: &H) -> Vec<Arc<Token>> {
     let view = host.view();
-    let (acl, is_secondary) = (view.store.acl(), wan::is_secondary(host, &view.store));
+    let acl = view.store.acl();
+    let is_secondary = wan::is_secondary(host, &view.store);
     let tokens = acl
         .ended(host.unix_ms())
         .take_while(|_| view.leading && !view.store.defers_to_consul())
@@ -92,7 +94,8 @@ async fn create_configured<H: Host>(host: &H) {
         if view.store.feature_level() < Acl::LEVEL {
             return None;
         }
-        let (acl, now_ms) = (view.store.acl(), host.unix_ms());
+        let acl = view.store.acl();
+        let now_ms = host.unix_ms();
         if !acl.is_founded() {
             return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
         }
@@ -119,7 +122,8 @@ async fn create_configured<H: Host>(host: &H) {
 
 /// Warns once of each configured token that was `present` at the last call, and no longer is.
 fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) {
-    let (config, tokens) = (speakers.config(), speakers.tokens());
+    let config = speakers.config();
+    let tokens = speakers.tokens();
     let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
     let previous = std::mem::take(present);
     for (token, secret) in ConfiguredToken::ALL.into_iter().zip(secrets) {
@@ -138,7 +142,8 @@ fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) 
 fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
     let missing = |secret: &Secret, token: ConfiguredToken, grants| {
         let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
-        let (secret, description) = (secret.clone(), token.description.to_owned());
+        let secret = secret.clone();
+        let description = token.description.to_owned();
         if absent {
             tracing::info!(target: LOG, "creating the token in {}", token.setting);
         }
@@ -154,7 +159,8 @@ fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand
         return None;
     }
     let Some(servers) = acl.policy_named(SERVERS_POLICY) else {
-        let (name, text) = (SERVERS_POLICY.to_owned(), SERVERS_RULES.to_owned());
+        let name = SERVERS_POLICY.to_owned();
+        let text = SERVERS_RULES.to_owned();
         let rules = rules::parse(SERVERS_RULES).expect("the built-in rules are valid");
         return Some(AclCommand::Create(AclRow::Policy(Arc::new(AclPolicy {
             name,

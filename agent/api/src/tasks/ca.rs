@@ -54,7 +54,8 @@ pub async fn maintain<H: Host, E: Display>(
 /// Drops retired roots whose time is over, and replaces a generated root that is not valid.
 async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<MeshCommand> {
     let view = Some(host.view()).filter(|view| view.leading && !wan::is_secondary(host, &view.store))?;
-    let (root, rotation) = (view.store.authority()?, view.store.rotation().cloned().unwrap_or_default());
+    let root = view.store.authority()?;
+    let rotation = view.store.rotation().cloned().unwrap_or_default();
     let has_ended = |now_ms| rotation.retired.iter().any(|retired| retired.until_ms <= now_ms);
     if has_ended(host.unix_ms())
         && let Some(now_ms) = date::confirmed_ms(host).await.filter(|now_ms| has_ended(*now_ms))
@@ -115,7 +116,8 @@ fn issuers(store: &Store) -> Vec<&Authority> {
 /// Calls `trust` with the active and the earlier CAs whenever they change, so that the server port accepts the agents
 /// that they signed.
 pub async fn trust_roots<H: Host, E: Display>(host: &H, trust: impl Fn(&[&Authority]) -> Result<(), E>) {
-    let (mut trusted, mut batches) = (Vec::new(), leader::Batches::default());
+    let mut trusted = Vec::new();
+    let mut batches = leader::Batches::default();
     loop {
         let view = host.view();
         let roots = issuers(&view.store);

@@ -187,7 +187,8 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
 
 /// Finds servers in the WAN that have this datacenter's name, and are not in its cluster.
 fn duplicate_datacenter<H: Host>(host: &H, servers: &[Member]) -> Option<Condition> {
-    let (local, own) = (host.local(), &host.facts().config.datacenter);
+    let local = host.local();
+    let own = &host.facts().config.datacenter;
     let is_own = |server: &Member| local.members.iter().any(|member| member.id == server.id && !member.is_foreign());
     let others =
         servers.iter().filter(|server| server.is_live() && server.tags.get("dc") == Some(own) && !is_own(server));
@@ -198,7 +199,9 @@ fn duplicate_datacenter<H: Host>(host: &H, servers: &[Member]) -> Option<Conditi
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
 async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
-    let (speakers, config, view) = (host.speakers(), &host.facts().config, host.view());
+    let speakers = host.speakers();
+    let config = &host.facts().config;
+    let view = host.view();
     let mut found = Vec::new();
     if !speakers.enabled() {
         return Some(found);
@@ -207,7 +210,8 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
         return None;
     }
     let tokens = speakers.tokens();
-    let (default, dns) = (tokens.default.reveal(), tokens.dns.reveal());
+    let default = tokens.default.reveal();
+    let dns = tokens.dns.reveal();
     for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
         if !secret.is_empty() && matches!(authorize::resolve(host, &view, secret).await, Err(Stranger::Unknown)) {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
@@ -227,7 +231,9 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
 }
 
 async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
-    let (mut stored, mut intervals_left, mut next_handover) = (None, 0_u32, host.now());
+    let mut stored = None;
+    let mut intervals_left = 0_u32;
+    let mut next_handover = host.now();
     let mut quiet_until = host.now();
     loop {
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
@@ -244,7 +250,8 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             if is_settled && !is_skewed {
                 crate::cache::reads::remove_expired(host);
             }
-            (stored, intervals_left) = (digest, if is_settled { HEALTHY_INTERVALS } else { 1 });
+            stored = digest;
+            intervals_left = if is_settled { HEALTHY_INTERVALS } else { 1 };
             let is_quiet = found.is_empty() && !host.facts().config.server;
             quiet_until =
                 host.now() + if is_quiet { QUIET_MAX.min(QUIET_PER_MEMBER * members) } else { Duration::ZERO };
@@ -287,7 +294,8 @@ async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
 
 /// The problems with the servers, and the digest of this agent's conditions in the catalog.
 async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) {
-    let (facts, config) = (host.facts(), &host.facts().config);
+    let facts = host.facts();
+    let config = &host.facts().config;
     let own_address = SocketAddr::new(config.addresses.advertise, config.ports.server);
     let mut servers = forward::servers(host);
     servers.retain(|server| !config.server || *server != own_address);

@@ -130,7 +130,8 @@ fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
 
 /// Tells the catalog what is new, as long as the agent runs.
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
-    let (facts, mut backoff) = (host.facts(), RETRY);
+    let facts = host.facts();
+    let mut backoff = RETRY;
     loop {
         sleep(host, host.now().until_tick(INTERVAL)).await;
         if dependencies.evict(&host.local(), host.now()) {
@@ -172,7 +173,8 @@ mod tests {
             services: Arc::new([(pod.id.clone(), Arc::new(pod))].into()),
             ..LocalView::default()
         };
-        let (all, at) = (Dependencies::default(), |seconds| Instant(0) + Duration::from_secs(seconds));
+        let all = Dependencies::default();
+        let at = |seconds| Instant(0) + Duration::from_secs(seconds);
         for (client, service) in
             [("127.0.0.1", "DB"), ("::ffff:10.0.0.1", "db"), ("10.1.0.7", "db"), ("10.9.9.9", "db")]
         {

@@ -65,7 +65,8 @@ pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
     servers: Vec<SocketAddr>,
     request: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {
-    let (mut refusal, mut silence) = (None, "no server is known: name some in retry_join".to_owned());
+    let mut refusal = None;
+    let mut silence = "no server is known: name some in retry_join".to_owned();
     for server in servers {
         match request(server).await {
             Ok(response) => return Ok(response),
@@ -107,7 +108,8 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
             sleep(host, delay).await;
             delay = backoff.delay(&mut host.rng());
         } else {
-            (backoff, delay) = (RENEWAL_BACKOFF, Duration::ZERO);
+            backoff = RENEWAL_BACKOFF;
+            delay = Duration::ZERO;
             unless(certificate.rejected(), until_due(host, certificate, life)).await;
         }
         let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());

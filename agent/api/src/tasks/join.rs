@@ -51,7 +51,9 @@ trait Pool: Sync {
 
 /// Returns only if the agent has never joined, after `retry_max` intervals (0: never), with the last error.
 async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> String {
-    let (start, interval, mut delay) = (host.now(), interval.max(FIRST_DELAY), FIRST_DELAY);
+    let start = host.now();
+    let interval = interval.max(FIRST_DELAY);
+    let mut delay = FIRST_DELAY;
     loop {
         while pool.needs_attempt() {
             let next = host.now() + delay + host.rng().span(delay / 4);
@@ -102,7 +104,8 @@ pub async fn run<H: ClusterMember>(
     ready: impl FnOnce() + Send + Sync,
 ) -> String {
     let config = &host.facts().config.join;
-    let (names, ready) = (config.names(), Some(ready));
+    let names = config.names();
+    let ready = Some(ready);
     let mut lan =
         Lan { host, is_confirmed: names.is_empty(), names, remembered, ready, attempts: 0, has_joined: false };
     if lan.names.is_empty() {
@@ -137,7 +140,8 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
 
     /// A client agent needs one server, and a server all voters.
     fn lacks_servers(&self) -> bool {
-        let (local, view) = (self.host.local(), self.host.view());
+        let local = self.host.local();
+        let view = self.host.view();
         let live = || local.members.iter().filter(|member| member.is_live() && member.is_server());
         if !self.host.facts().config.server {
             return live().next().is_none();
@@ -219,7 +223,8 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     }
 
     async fn attempt(&mut self) -> Result<(), String> {
-        let (host, had_servers) = (self.host, !self.lacks_servers());
+        let host = self.host;
+        let had_servers = !self.lacks_servers();
         let mut running = Signal::default();
         let configured = running.listener();
         let first = async {

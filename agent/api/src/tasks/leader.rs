@@ -18,10 +18,13 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), INTERVAL);
 /// While this server leads, proposes what `next_write` returns until that is `None`. It is called again after
 /// applied batches, so it must be cheap.
 pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View) -> Option<Command>) {
-    let (mut backoff, mut batches) = (RETRY, Batches::default());
+    let mut backoff = RETRY;
+    let mut batches = Batches::default();
     loop {
-        let (leadership, view) = (host.leadership(), host.view());
-        let (leading, applied) = (view.leading, view.applied);
+        let leadership = host.leadership();
+        let view = host.view();
+        let leading = view.leading;
+        let applied = view.applied;
         let command = if leading { next_write(&view) } else { None };
         let command = command.filter(|command| !command.belongs_to_consul(&view.store));
         drop(view);

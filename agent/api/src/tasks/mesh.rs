@@ -42,7 +42,8 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Strin
     let mut batches = leader::Batches::default();
     loop {
         let view = host.view();
-        let (applied, can_write) = (view.applied, view.leading && view.store.feature_level() >= MESH_LEVEL);
+        let applied = view.applied;
+        let can_write = view.leading && view.store.feature_level() >= MESH_LEVEL;
         let exists = || view.store.config_entries().get(entry.kind(), entry.name()).is_some();
         if can_write && (exists() || wan::is_secondary(host, &view.store)) {
             return Ok(());

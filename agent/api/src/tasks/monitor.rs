@@ -59,10 +59,13 @@ async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, pr
 }
 
 async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
-    let (worker, mut leader, mut refusal) = (|| state.monitoring().worker(), None, None);
+    let worker = || state.monitoring().worker();
+    let mut leader = None;
+    let mut refusal = None;
     let zone = host.facts().config.locality.as_ref().map(|place| format!("{}/{}", place.region, place.zone));
     loop {
-        let (next, token) = (host.now() + REPORT_INTERVAL, host.speakers().secret_for(config.token().reveal()).into());
+        let next = host.now() + REPORT_INTERVAL;
+        let token = host.speakers().secret_for(config.token().reveal()).into();
         let report = Report {
             token,
             zone: zone.as_deref().unwrap_or_default().trim_matches('/').to_owned(),

@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run<H: Host>(host: &H) {
-    let (mut until, mut applied) = (BTreeMap::new(), Vec::new());
+    let mut until = BTreeMap::new();
+    let mut applied = Vec::new();
     loop {
         sleep(host, INTERVAL).await;
         let is_critical = |check: &&std::sync::Arc<lictor_catalog::Check>| {

@@ -46,7 +46,8 @@ async fn run_all<K, F: Future>(take_new: impl Fn() -> (Vec<K>, Listener), start:
 /// Returns once the response is no longer cached, or no longer read.
 async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
     let mut cursor = Cursor::new(RETRY);
-    let (mut state, mut size) = (Refresh::Waiting, 0);
+    let mut state = Refresh::Waiting;
+    let mut size = 0;
     while cache.lock().continue_refresh(&key, state, host.now()) {
         sleep(host, cursor.delay().max(Duration::from_secs(size) / RATE_MAX)).await;
         let response = query(host, &key, cursor.index()).await;

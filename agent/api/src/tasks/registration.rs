@@ -34,8 +34,11 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     // While gossip lists the servers as failed, only a poll finds those that respond.
     let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
     let mut heartbeat: Option<Heartbeat> = None;
-    let (mut position, mut node) = (Position::default(), None);
-    let (mut first_poll, mut is_new, mut last_server) = (None, true, None);
+    let mut position = Position::default();
+    let mut node = None;
+    let mut first_poll = None;
+    let mut is_new = true;
+    let mut last_server = None;
     loop {
         let leadership = host.leadership();
         let (requested, registration) = match heartbeat.filter(|one| is_alive(one.server)) {

@@ -161,7 +161,8 @@ async fn copy<H: Host>(
     federation: &Federation,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<Option<Error>, Error> {
-    let (restore, known) = (host.view().store.last_restore(), version(&host.view().store));
+    let restore = host.view().store.last_restore();
+    let known = version(&host.view().store);
     let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
     let SharedUpdate { version, is_full, mut changes, roots, has_acls } =
         request(host, |token| Request::Shared { known, token }).await?;
@@ -195,7 +196,8 @@ async fn copy<H: Host>(
         }
     }
     let mut status = federation.replication();
-    (status.confirmed, status.success_unix_ms) = (Some(host.now()), Some(host.unix_ms()));
+    status.confirmed = Some(host.now());
+    status.success_unix_ms = Some(host.unix_ms());
     status.conflicts.clear();
     status.returned.retain(|accessor, until| host.now() < *until && host.view().store.acl().token(*accessor).is_some());
     Ok(unsigned)
@@ -225,7 +227,8 @@ fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Opti
 
 /// A token that is missing here, although it is older than the last copy or this leader, was probably deleted.
 fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[SharedChange]) {
-    let (view, mut status) = (host.view(), federation.replication());
+    let view = host.view();
+    let mut status = federation.replication();
     let copied_ms = status.confirmed.map_or(u64::MAX, |at| at.unix_ms(host.now().unix_ms_at_zero(host.unix_ms())));
     let earlier = tokens(rows).filter(|token| token.created_ms < copied_ms && !token.has_expired(host.unix_ms()));
     let returned = earlier.filter(|token| view.store.acl().token_by(&token.digest).is_none());
@@ -256,7 +259,8 @@ async fn start<H: Host>(
     if known.is_some_and(|known| known.is_none_or(is_same)) {
         return Ok(());
     }
-    let (conflicts, cas) = (view.store.shared_rows().lost_at(primary, host.unix_ms()), Some(view.store.shared_index()));
+    let conflicts = view.store.shared_rows().lost_at(primary, host.unix_ms());
+    let cas = Some(view.store.shared_index());
     drop(view);
     let count = conflicts.len();
     federation.replication().conflicts = conflicts;
@@ -282,7 +286,8 @@ async fn apply<H: Host>(
     version: SharedVersion,
     all: Vec<SharedChange>,
 ) -> Result<(), Error> {
-    let (mut changes, mut size) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut size = 0;
     for change in all {
         if size >= BATCH {
             let reached = base.map(|_| SharedVersion { index: INCOMPLETE, ..version });
@@ -302,7 +307,8 @@ async fn copy_roots<H: Host>(
     primary: &Roots,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<(), Error> {
-    let (view, now_ms) = (host.view(), host.unix_ms());
+    let view = host.view();
+    let now_ms = host.unix_ms();
     let first_end =
         view.store.rotation().and_then(|rotation| rotation.retired.iter().map(|retired| retired.until_ms).min());
     let mut roots = view.store.merge_roots(primary, now_ms);

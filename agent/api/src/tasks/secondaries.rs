@@ -99,7 +99,8 @@ async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, String> 
 async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -> Findings {
     status.datacenters.sort_unstable();
     let reports = join_all(status.datacenters.iter().map(|(name, _)| request(host, name))).await;
-    let (own, current) = (&host.facts().config.datacenter, earlier_index..=host.view().store.shared_index().0);
+    let own = &host.facts().config.datacenter;
+    let current = earlier_index..=host.view().store.shared_index().0;
     // Datacenters without ACLs and without the setting are independent on purpose.
     let expects_copies = status.names_primary || host.speakers().enabled();
     let mut findings = Findings::default();

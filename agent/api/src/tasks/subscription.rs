@@ -68,7 +68,9 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
         while cache.lock().is_empty() {
             cache.wanted().await;
         }
-        let (leadership, started, token) = (host.leadership(), host.now(), cache.token(host));
+        let leadership = host.leadership();
+        let started = host.now();
+        let token = cache.token(host);
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
         let connection = connect(host, cache, &token).await;
@@ -101,7 +103,8 @@ async fn connect<H: Subscriber>(
     cache: &ClientCache,
     token: &str,
 ) -> Result<Connection<H::Stream>, ConnectError> {
-    let (mut lagging, mut error) = (Vec::new(), ConnectError::Unreachable);
+    let mut lagging = Vec::new();
+    let mut error = ConnectError::Unreachable;
     let cluster = lineage(host);
     for server in forward::servers(host) {
         match open(host, cache, server, cluster, token).await {
@@ -142,12 +145,14 @@ async fn receive_updates<H: Subscriber>(
     token: &str,
     Connection { server, mut stream, age, cluster }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
-    let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
+    let started = host.now();
+    let mut had_leader = age < OUTDATED_AFTER;
     // Agents that subscribed together must not move on together.
     let full_term = TERM.saturating_sub(host.rng().span(TERM / 4));
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
-    let (mut in_flight, mut deadline) = (None, started);
+    let mut in_flight = None;
+    let mut deadline = started;
     let mut buffered = 0;
     while host.speakers().secret_for_dns() == token {
         let watches = cache.lock().watches(host.now());
@@ -174,7 +179,8 @@ async fn receive_updates<H: Subscriber>(
         }
         let (update, rows) = response?;
         buffered = stream.buffered();
-        let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
+        let request = update.request;
+        let has_leader = update.stamp.age < OUTDATED_AFTER;
         let token_unknown = update.content == Content::UnknownToken;
         if let (Content::Status { node, leader }, Some(state)) = (&update.content, host.state().filter(|_| has_leader))
         {
@@ -184,7 +190,8 @@ async fn receive_updates<H: Subscriber>(
         }
         cache.admit(host, token, update, rows);
         if in_flight == Some(request) {
-            (in_flight, deadline) = (None, Instant(request) + BEAT);
+            in_flight = None;
+            deadline = Instant(request) + BEAT;
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE;
         }

@@ -28,7 +28,8 @@ pub(super) async fn run<H: Host>(host: &H, state: &State, first: Option<&CaSetti
     let mut backoff = RETRY;
     let version = || host.view().store.ca_provider().cloned();
     loop {
-        let (leadership, seen) = (host.leadership(), version());
+        let leadership = host.leadership();
+        let seen = version();
         let result = step(host, first.filter(|first| first.vault.is_some())).await;
         let condition = result.as_ref().err().map(|error| condition(&host.view().store, error, host.unix_ms()));
         state.conditions().set(Source::Vault, condition, host.now());

@@ -34,7 +34,9 @@ pub async fn run<H: Host>(host: &H, state: &State) {
 }
 
 fn next_write<H: Host>(host: &H, tally: &mut Tally) -> Option<HealthCommand> {
-    let (view, local, now) = (host.view(), host.local(), host.now());
+    let view = host.view();
+    let local = host.local();
+    let now = host.now();
     tally.set_epoch(view.epoch);
     if !view.leading || !(tally.has_monitors() || view.store.expects_monitors()) {
         *tally = Tally::default();

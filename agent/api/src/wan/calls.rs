@@ -47,7 +47,8 @@ pub(crate) enum Destination {
 
 /// The call as it is to be handled, if that differs.
 pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
-    let (federation, named) = (federation(host)?, options::remote_datacenter(host.facts(), call)?);
+    let federation = federation(host)?;
+    let named = options::remote_datacenter(host.facts(), call)?;
     if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
         return Some(Box::new(options::without_datacenter(call)));
     }
@@ -57,7 +58,8 @@ pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option
 
 /// `None`: here. That includes an unknown datacenter, which the handler refuses.
 pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Destination> {
-    let (route, config) = (request.route, &host.facts().config);
+    let route = request.route;
+    let config = &host.facts().config;
     let named = options::remote_datacenter(host.facts(), request.call);
     if !config.server {
         let is_event = named.is_some() && route.is_among(&[EVENTS]);

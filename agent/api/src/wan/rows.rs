@@ -48,7 +48,8 @@ pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
 /// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
 /// other datacenters know. Not for calls, whose responses could reveal its secret.
 fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
-    let (view, shared) = (host.view(), host.speakers().tokens().dns);
+    let view = host.view();
+    let shared = host.speakers().tokens().dns;
     let find = |secret: &str| view.store.acl().token_by(&digest(secret));
     let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
         let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);
@@ -166,7 +167,9 @@ async fn fail_over<H: Host>(
     let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token });
     query.service.connect |= execution.connect;
     let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
-    let (mut tried, mut fallback, mut missing) = (0, None, Vec::new());
+    let mut tried = 0;
+    let mut fallback = None;
+    let mut missing = Vec::new();
     let mut is_denied = false;
     if super::is_unjoined(host) {
         missing

@@ -27,7 +27,8 @@ async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, Wa
     let view = current(host, host.now() + QUORUM_TIMEOUT).await?;
     authorize::may_save(host, &view, token).map_err(WanError::Denied)?;
     let config = &host.facts().config;
-    let (own, primary) = (&config.datacenter, primary(config, &view.store));
+    let own = &config.datacenter;
+    let primary = primary(config, &view.store);
     if primary != own {
         return Err(WanError::Failed(format!("{own} is no primary: its own primary datacenter is {primary}")));
     }
@@ -53,9 +54,11 @@ pub(crate) async fn update<H: ClusterMember>(
     }
     // The change may be the deletion of this token.
     authorize::may_save(host, &view, token).map_err(WanError::Denied)?;
-    let (rows, version) = (view.store.shared_rows(), version(&view));
+    let rows = view.store.shared_rows();
+    let version = version(&view);
     let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));
-    let (is_full, changes) = (base.is_none(), rows.changes_since(&base.unwrap_or_default()));
+    let is_full = base.is_none();
+    let changes = rows.changes_since(&base.unwrap_or_default());
     sent.insert(version, rows);
     Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.speakers().enabled() })
 }

@@ -127,7 +127,8 @@ impl Cluster {
                 let delay = sleep(WATCH_DELAY);
                 let Some(last) = read_events(events, version, decode, report).await? else { break };
                 delay.await;
-                (response, version) = (self.connect(path).await?.open_watch(&last).await?, last);
+                response = self.connect(path).await?.open_watch(&last).await?;
+                version = last;
             }
             Ok(())
         };
@@ -157,7 +158,10 @@ impl Connection<'_> {
 
     /// The objects of all pages, and their version.
     async fn list<T>(&self, fields: Option<&str>, decode: fn(&str) -> T) -> Result<(BTreeMap<Key, T>, String), Error> {
-        let (mut objects, mut token, mut size, mut count) = (BTreeMap::new(), None::<String>, PAGE, 0);
+        let mut objects = BTreeMap::new();
+        let mut token = None::<String>;
+        let mut size = PAGE;
+        let mut count = 0;
         while count < OBJECTS_MAX {
             let limit = size.to_string();
             let query = [("fieldSelector", fields), ("limit", Some(&limit)), ("continue", token.as_deref())];
@@ -173,7 +177,8 @@ impl Connection<'_> {
                 let Object { metadata, .. } = API.decode(item.get().as_bytes())?;
                 objects.insert((metadata.namespace, metadata.name), decode(item.get()));
             }
-            (token, count) = (list.metadata.r#continue.filter(|token| !token.is_empty()), count + size);
+            token = list.metadata.r#continue.filter(|token| !token.is_empty());
+            count = count + size;
             if token.is_none() {
                 return Ok((objects, list.metadata.resource_version));
             }

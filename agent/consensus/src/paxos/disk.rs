@@ -87,7 +87,8 @@ impl Disk {
     /// See [`Engine::stored`](crate::Engine::stored).
     pub(super) fn stored(&mut self, batch: Batch) -> Vec<(Peer, Envelope)> {
         for done in self.queued.drain(..self.queued.partition_point(|queued| queued.batch <= batch)) {
-            (self.durable, self.stalled) = (done.content, 0);
+            self.durable = done.content;
+            self.stalled = 0;
             self.bytes -= done.bytes;
             self.installs -= usize::from(done.installs);
         }

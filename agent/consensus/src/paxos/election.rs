@@ -81,7 +81,8 @@ impl Paxos {
 
     pub(super) fn tick_election(&mut self) {
         self.limit_candidacy();
-        let (now, timeout) = (self.now, self.config.election_ticks());
+        let now = self.now;
+        let timeout = self.config.election_ticks();
         self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
         let writes = self.proposer.is_some() && self.election.eligible.is_some() && !self.promise_is_durable();
         if writes && !self.is_stalled() {

@@ -63,7 +63,8 @@ impl Instance {
         let mut paxos = storage.lend(log, || cluster.build_for_server(server, storage.clone())).ok()?;
         // It would ask all peers to prepare it again; `learner.rs` asks the leader, once that is known.
         paxos.take_outgoing_messages(&mut Vec::new());
-        let (promised, synced) = (BTreeSet::new(), BTreeMap::new());
+        let promised = BTreeSet::new();
+        let synced = BTreeMap::new();
         Some(Self { paxos, storage, configuration: configuration.clone(), promised, synced, succeeds: None })
     }
 
@@ -126,7 +127,8 @@ impl Instance {
     }
 
     fn admit(&mut self, log: &Log, from: Peer, header: Header, body: Body) -> Option<PaxosMsg<Entry>> {
-        let (n, decided_idx) = (ballot(&self.configuration, header.ballot), header.decided as usize);
+        let n = ballot(&self.configuration, header.ballot);
+        let decided_idx = header.decided as usize;
         Some(match body {
             Body::Prepare { accepted, last, .. } => {
                 let n_accepted = ballot(&self.configuration, accepted);
@@ -200,7 +202,8 @@ impl Instance {
                 vec![Body::Promise { accepted: n_accepted.n, last: accepted_idx as u64, suffix }]
             }
             PaxosMsg::AcceptSync(AcceptSync { seq_num, log_sync, .. }) => {
-                let (number, mut pieces) = ((seq_num.session, seq_num.counter), cut(log_sync.suffix));
+                let number = (seq_num.session, seq_num.counter);
+                let mut pieces = cut(log_sync.suffix);
                 let first = Suffix { after: log_sync.sync_idx as u64, entries: pieces.next().unwrap_or_default() };
                 self.synced.insert(to, number);
                 let rest = pieces.filter_map(|piece| Some(Body::Accept(self.next_number(to)?, piece)));

@@ -14,7 +14,9 @@ const FREED_AT_ONCE: u64 = 2048;
 
 /// Cuts entries into messages, of which there is at least one. A message may end only with an entry that `may_end`.
 pub(super) fn pieces(entries: impl IntoIterator<Item = Entry>, may_end: impl Fn(&Entry) -> bool) -> Vec<Vec<Entry>> {
-    let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut piece = Vec::new();
+    let mut bytes = 0;
     for entry in entries {
         if bytes + entry.cost() > PIECE_BYTES_MAX && piece.last().is_some_and(&may_end) {
             pieces.push(std::mem::take(&mut piece));

@@ -84,7 +84,8 @@ pub fn record(bytes: &[u8]) -> Verdict {
 
 pub fn records() -> Seeds {
     let [nothing, command, stop] = entries().map(|entry| entry.encode().to_vec());
-    let (vote, snapshot) = (VOTE.encode().to_vec(), handle().encode().to_vec());
+    let vote = VOTE.encode().to_vec();
+    let snapshot = handle().encode().to_vec();
     vec![("nothing", nothing), ("command", command), ("stop", stop), ("vote", vote), ("snapshot", snapshot)]
 }
 

@@ -104,7 +104,8 @@ impl Paxos {
             && !self.log.is_stopping()
             && let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.leads)
         {
-            (proposer.leads, proposer.heartbeat_due) = (true, 0);
+            proposer.leads = true;
+            proposer.heartbeat_due = 0;
             self.grant(Some(self.log.vote.promised));
             self.append(Entry { ballot: self.log.vote.promised, value: Value::Nothing });
         }
@@ -200,13 +201,16 @@ impl Paxos {
     }
 
     fn send_heartbeats(&mut self) {
-        let (now, durable) = (self.now, self.promise_is_durable());
+        let now = self.now;
+        let durable = self.promise_is_durable();
         let Some(proposer) = self.proposer.as_mut().filter(|proposer| durable && proposer.heartbeat_due <= now) else {
             return;
         };
         proposer.round += 1;
         proposer.heartbeat_due = now + HEARTBEAT_TICKS;
-        let (leads, round, last) = (proposer.leads, proposer.round, self.log.last());
+        let leads = proposer.leads;
+        let round = proposer.round;
+        let last = self.log.last();
         for (peer, Follower { accepted, .. }) in proposer.followers.clone() {
             self.send(peer, Body::Heartbeat(Heartbeat { leads, round, last, accepted }));
         }
@@ -244,8 +248,10 @@ impl Paxos {
     /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another. So does one
     /// whose disk is full or hangs while those of a majority work.
     pub(super) fn tick_proposer(&mut self) {
-        let (now, durable) = (self.now, self.promise_is_durable());
-        let (timeout, own) = (self.config.election_ticks(), self.durably_accepted());
+        let now = self.now;
+        let durable = self.promise_is_durable();
+        let timeout = self.config.election_ticks();
+        let own = self.durably_accepted();
         let Some(proposer) = &mut self.proposer else { return };
         if !durable {
             // No follower was asked yet.

@@ -99,7 +99,8 @@ impl Paxos {
     }
 
     fn store(&mut self) {
-        let (vote, written) = (self.log.vote, self.disk.written);
+        let vote = self.log.vote;
+        let written = self.disk.written;
         let installs = matches!(self.turn.store.first(), Some(Write::Install(_)));
         let guard = (vote.promised, vote.accepted) != (written.promised, written.accepted)
             || written.decided < self.configuration.since;

@@ -399,8 +399,10 @@ impl Conf {
     /// The engine stops the process on a configuration that breaks one of these (its `confchange` invariants).
     fn is_sane(&self) -> bool {
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
-        let (voters, learners) = (set(&self.voters), set(&self.learners));
-        let (outgoing, next) = (set(&self.outgoing), set(&self.learners_next));
+        let voters = set(&self.voters);
+        let learners = set(&self.learners);
+        let outgoing = set(&self.outgoing);
+        let next = set(&self.learners_next);
         let distinct = voters.len() == self.voters.len()
             && learners.len() == self.learners.len()
             && outgoing.len() == self.outgoing.len()

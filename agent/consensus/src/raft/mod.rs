@@ -318,13 +318,15 @@ impl Raft {
     /// The changes from the current members to the wished ones, and the nodes of the latter.
     fn difference(&self, wished: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
         let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect::<BTreeSet<u64>>();
-        let (voters, learners) = (ids(&wished.voters), ids(&wished.learners));
+        let voters = ids(&wished.voters);
+        let learners = ids(&wished.learners);
         let names: Names = wished.all().map(|member| (member.engine.0, member.node)).collect();
         if !wished.is_sane() {
             return Err(Refused::Malformed);
         }
         let now = self.conf();
-        let (old_voters, old_learners) = (BTreeSet::from_iter(now.voters), BTreeSet::from_iter(now.learners));
+        let old_voters = BTreeSet::from_iter(now.voters);
+        let old_learners = BTreeSet::from_iter(now.learners);
         let mut changes = Vec::new();
         changes.extend(voters.difference(&old_voters).map(|id| (ChangeKind::Voter, *id)));
         changes.extend(learners.difference(&old_learners).map(|id| (ChangeKind::Learner, *id)));

@@ -108,11 +108,14 @@ fn parts(mut message: pb::Message) -> Vec<pb::Message> {
     let mut entries = message.take_entries().into_vec().into_iter().peekable();
     let mut parts = Vec::new();
     while entries.peek().is_some() {
-        let (mut part, mut bytes, mut taken) = (message.clone(), 0, Vec::new());
+        let mut part = message.clone();
+        let mut bytes = 0;
+        let mut taken = Vec::new();
         while let Some(entry) = entries.next_if(|entry| taken.is_empty() || bytes + cost(entry) <= APPEND_BYTES_MAX) {
             bytes += cost(&entry);
             // The next part continues from here.
-            (message.index, message.log_term) = (entry.index, entry.term);
+            message.index = entry.index;
+            message.log_term = entry.term;
             taken.push(entry);
         }
         part.set_entries(taken.into());

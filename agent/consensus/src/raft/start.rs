@@ -127,7 +127,8 @@ fn covered(records: &[(u64, Bytes)], base: (u64, u64)) -> VecDeque<pb::Entry> {
         // The last one is the entry at which the snapshot was taken.
         let fits = |entry: &Entry| if entries.is_empty() { entry.term == term } else { entry.term <= term };
         let Some(entry) = entry.filter(fits).and_then(|entry| entry.into_engine().ok()) else { break };
-        (index, term) = (index.saturating_sub(1), entry.term);
+        index = index.saturating_sub(1);
+        term = entry.term;
         entries.push_front(entry);
     }
     entries

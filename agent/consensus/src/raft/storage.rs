@@ -96,7 +96,8 @@ impl Memory {
 
     pub(crate) fn install(&mut self, snapshot: Handle) {
         self.entries.clear();
-        (self.forgotten, self.bytes) = (0, 0);
+        self.forgotten = 0;
+        self.bytes = 0;
         self.start = (snapshot.index, snapshot.term);
         self.stale.set(false);
         self.snapshot = Some(snapshot);

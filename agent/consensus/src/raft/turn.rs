@@ -227,7 +227,8 @@ impl Raft {
     /// Everything after what was handed out, and a snapshot at the end of the log with only these members.
     pub(super) fn claimed(&self, members: &Members) -> Option<Claim> {
         let log = &self.node.raft.raft_log;
-        let (applied, last) = (log.applied(), log.last_index());
+        let applied = log.applied();
+        let last = log.last_index();
         // The host does not have a snapshot yet that is being written to disk, nor what was agreed but not handed out.
         if self.installs() || self.handed_out != applied {
             return None;

@@ -32,7 +32,8 @@ impl LogStore {
         self.segments.as_mut().map_or(Ok(()), Segments::flush_provisionally)?;
         self.transact(batch, states, true)?;
         if let Some(segments) = &mut self.segments {
-            (segments.vote, segments.changed) = (None, false);
+            segments.vote = None;
+            segments.changed = false;
         }
         Ok(())
     }

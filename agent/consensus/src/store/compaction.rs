@@ -150,7 +150,8 @@ fn remove<'r, K: redb::Key + 'static>(
     rows: impl Iterator<Item = Result<(AccessGuard<'r, K>, AccessGuard<'r, &'static [u8]>), StorageError>>,
     budget: usize,
 ) -> Result<bool, redb::Error> {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for row in rows {
         bytes += row?.1.value().len();
         count += 1;

@@ -150,7 +150,8 @@ mod tests {
 
     /// The bytes, and the end of each frame.
     fn segment(frames: &[Frame]) -> (Vec<u8>, Vec<usize>) {
-        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
         for frame in frames {
             bytes.extend(ORIGIN.seal(bytes.len() as u64, &frame.encode()).unwrap());
             ends.push(bytes.len());

@@ -66,7 +66,8 @@ impl LogStore {
     /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
     pub(super) fn judge_end(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
         let &Replayed { discarded, file_length, reserved, .. } = replayed;
-        let (number, valid) = (replayed.extents.last(), replayed.extents.active.length);
+        let number = replayed.extents.last();
+        let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
         let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER as u64;
         // One invalid frame counts as torn, as it would after a power failure, when the watermark lags.
@@ -124,7 +125,8 @@ impl LogStore {
             removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
-        (segments.vote, segments.changed) = (vote, tail.is_some());
+        segments.vote = vote;
+        segments.changed = tail.is_some();
         segments.reserved = if file_length < reserved { 0 } else { reserved };
         self.segments = Some(segments);
         self.discarded = discarded;

@@ -163,7 +163,8 @@ fn a_missing_short_or_newer_segment_is_refused_by_name() {
     [5..8, 8..11, 11..12].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
     drop(store);
     for number in 1..=3 {
-        let (path, name) = (scratch.segment(number), segment_name(number));
+        let path = scratch.segment(number);
+        let name = segment_name(number);
         let whole = fs::read(&path).unwrap();
         fs::remove_file(&path).unwrap();
         assert!(scratch.refusal().contains(&format!("{name}: damaged log segment (the file is missing)")));

@@ -197,7 +197,8 @@ impl Segments {
 
     /// As [`Self::flush`], for a checkpoint that follows. That also stores the vote.
     pub(super) fn flush_provisionally(&mut self) -> io::Result<()> {
-        (self.staged.provisional, self.staged.vote) = (true, None);
+        self.staged.provisional = true;
+        self.staged.vote = None;
         self.flush()
     }
 
@@ -209,7 +210,9 @@ impl Segments {
     /// Continues in an empty file.
     pub(super) fn continue_in(&mut self, file: Box<dyn StorageBackend>) {
         self.extents.seal();
-        (self.file, self.allocated, self.reserved) = (file, 0, 0);
+        self.file = file;
+        self.allocated = 0;
+        self.reserved = 0;
     }
 
     /// Gives the file its full length, without allocating it. No power failure shortens it after that, so a shorter one
@@ -231,7 +234,8 @@ impl Segments {
     /// use the remaining space.
     pub(super) fn preallocate(&mut self, segment_bytes: u64) -> io::Result<()> {
         let step = PREALLOCATION_BYTES.min(segment_bytes / 2);
-        let (length, margin) = (self.extents.active.length, step / 4);
+        let length = self.extents.active.length;
+        let margin = step / 4;
         // Large batches would be written twice, and gain little.
         if self.allocated >= segment_bytes.min(length + margin) || self.last_bytes > margin {
             return Ok(());

@@ -54,7 +54,8 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: A
 
 fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algorithm) {
     let (mut world, leader) = led(algorithm, 410, &ALL, &[]);
-    (world.compact_at, world.install_ms) = (5, 3_000);
+    world.compact_at = 5;
+    world.install_ms = 3_000;
     let [away, _] = followers(leader);
     world.crash(away);
     write(&mut world, leader, 40);
@@ -73,7 +74,8 @@ fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algori
 fn a_server_that_installs_a_state_survives_the_loss_of_its_leader(algorithm: Algorithm) {
     for seed in 0..10 {
         let (mut world, leader) = led(algorithm, 420 + seed, &ALL, &[]);
-        (world.compact_at, world.install_ms) = (5, 3_000);
+        world.compact_at = 5;
+        world.install_ms = 3_000;
         let [away, other] = followers(leader);
         world.crash(away);
         write(&mut world, leader, 40);

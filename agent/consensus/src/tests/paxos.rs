@@ -120,10 +120,14 @@ fn a_slow_voter_that_was_away_takes_part_again_under_load() {
 /// Leaders fall before their entries are decided, members change to any others, and old messages come back.
 fn turmoil(seed: u64) {
     let mut world = World::new(Paxos, seed, &[1, 2, 3], &[4, 5]);
-    (world.loss_percent, world.repeat_percent) = (seed % 3 * 4, 10);
-    (world.fsync_ms, world.compact_at) = ([2, 30, 150, 10][seed as usize % 4], 12);
+    world.loss_percent = seed % 3 * 4;
+    world.repeat_percent = 10;
+    world.fsync_ms = [2, 30, 150, 10][seed as usize % 4];
+    world.compact_at = 12;
     for _ in 0..1500 {
-        let (pause, any, other) = (world.rng.below(40), 1 + world.rng.below(5), 1 + world.rng.below(5));
+        let pause = world.rng.below(40);
+        let any = 1 + world.rng.below(5);
+        let other = 1 + world.rng.below(5);
         world.run(pause);
         for id in FIVE {
             if world.servers[&id].engine.is_some() {

@@ -208,10 +208,12 @@ impl World {
         }
         let content = server.synced.clone();
         server.states.clear();
-        (server.state, server.applied) = (State::new(), 0);
+        server.state = State::new();
+        server.applied = 0;
         if let Some((snapshot, state)) = &content.snapshot {
             server.states.insert(snapshot.index.0, state.clone());
-            (server.state, server.applied) = (state.clone(), snapshot.index.0);
+            server.state = state.clone();
+            server.applied = snapshot.index.0;
         }
         let snapshot = content.snapshot.map(|(snapshot, _)| snapshot);
         let mut covered = content.log;
@@ -419,7 +421,8 @@ impl World {
             }
             server.queued.push_back((ready.batch, ready.sync, server.written.clone()));
             server.disk_free_at = server.disk_free_at.max(self.now) + wait;
-            let (due, life) = (server.disk_free_at, server.life);
+            let due = server.disk_free_at;
+            let life = server.life;
             self.at(due, Event::Stored { server: id, life, batch: ready.batch });
             for (ask, index) in ready.reads {
                 self.answer(id, ask, index);
@@ -454,7 +457,8 @@ impl World {
         match committed {
             Committed::Snapshot(snapshot) => {
                 assert!(index >= server.applied, "state never goes back");
-                (server.state, server.applied) = (server.states[&snapshot.index.0].clone(), index);
+                server.state = server.states[&snapshot.index.0].clone();
+                server.applied = index;
                 return;
             }
             Committed::Command { command, .. } => {

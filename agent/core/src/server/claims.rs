@@ -52,10 +52,12 @@ impl Claims {
 
     /// The members as far as they are confirmed. New claims are queued for [`Self::probe`].
     pub(super) fn filter(&mut self, members: &[Member], me: Uuid, cluster: Option<Uuid>, now: Instant) -> Vec<Member> {
-        let (mut confirmed, mut pending) = (BTreeMap::new(), BTreeMap::new());
+        let mut confirmed = BTreeMap::new();
+        let mut pending = BTreeMap::new();
         let mut filtered = Vec::with_capacity(members.len());
         for member in members {
-            let (claim, previous) = (claim_of(member, cluster), self.confirmed.get(&member.id));
+            let claim = claim_of(member, cluster);
+            let previous = self.confirmed.get(&member.id);
             let holds = |claim: &ServerClaim| member.id == me || previous.is_some_and(|(known, _)| known == claim);
             if let Some(claim) = claim.filter(holds) {
                 confirmed.insert(member.id, (claim, member.clone()));
@@ -81,7 +83,8 @@ impl Claims {
                 None => filtered.push(member.clone()),
             }
         }
-        (self.confirmed, self.pending) = (confirmed, pending);
+        self.confirmed = confirmed;
+        self.pending = pending;
         filtered
     }
 

@@ -39,7 +39,8 @@ impl Pulse {
         }
         let (index, since) = self.lagging.entry(engine).or_insert((matched, now));
         if *index != matched {
-            (*index, *since) = (matched, now);
+            *index = matched;
+            *since = now;
         }
         now.since(*since)
     }

@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn the_next_generation_supersedes_and_strangers_never_do() {
         let first = Uuid::from_u128(0x1234_5678_0000_4000_ffff_0000_0000_0001);
-        let (here, there) = (next(first, Uuid::from_u128(5)), next(first, Uuid::from_u128(6)));
+        let here = next(first, Uuid::from_u128(5));
+        let there = next(first, Uuid::from_u128(6));
         let third = next(here, Uuid::from_u128(7));
         assert!(
             supersedes(here, first) && supersedes(third, here) && supersedes(third, first),

@@ -46,7 +46,8 @@ impl<T> Notices<T> {
     pub(super) fn take_due(&mut self, now: Instant) -> BTreeMap<EngineId, T> {
         if std::mem::take(&mut self.is_new) {
             let due = if now.since(self.last) < HOLD { self.due.unwrap_or(now + HOLD) } else { now };
-            (self.last, self.due) = (now, (!self.held.is_empty()).then_some(due));
+            self.last = now;
+            self.due = (!self.held.is_empty()).then_some(due);
         }
         if self.due.take_if(|due| *due <= now).is_some() { std::mem::take(&mut self.held) } else { BTreeMap::new() }
     }

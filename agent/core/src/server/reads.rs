@@ -72,7 +72,8 @@ impl CatchUp {
         if self.done && (unconfirmed || now.since(self.heard) > SILENCE) {
             *self = Self { epoch: self.epoch, ..Self::default() };
         }
-        (self.heard, self.news) = (now, true);
+        self.heard = now;
+        self.news = true;
     }
 
     /// Ends a turn. Returns the time up to which nothing is missing here, if it has advanced.
@@ -110,7 +111,8 @@ mod tests {
     fn a_follower_is_as_old_as_what_it_was_told_of_and_has_not_applied() {
         let mut follower = CatchUp::default();
         assert_eq!(hear(&mut follower, 100, 4, 5), None, "it has asked nothing yet");
-        (follower.first, follower.target) = (Some((1, at(110))), Some(Index(5)));
+        follower.first = Some((1, at(110)));
+        follower.target = Some(Index(5));
         assert_eq!(hear(&mut follower, 200, 4, 5), None);
         assert_eq!(hear(&mut follower, 300, 5, 5), Some(at(110)), "caught up with what there was when it asked");
         assert_eq!(hear(&mut follower, 400, 5, 5), Some(at(400)));

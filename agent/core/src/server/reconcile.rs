@@ -146,7 +146,8 @@ impl Reconciler {
 
     /// The write for a live member that may have nothing but the gossip key.
     fn untrusted_wish(&mut self, member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
-        let (by_name, by_id) = (store.node(&member.name), store.node_by_id(member.id));
+        let by_name = store.node(&member.name);
+        let by_id = store.node_by_id(member.id);
         let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
         let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
         let is_registered = !is_renamed && by_id.is_some_and(|node| is_at(node, member) && is_agent(store, node));

@@ -561,7 +561,8 @@ impl Replica {
             Committed::Snapshot(snapshot) => {
                 let saved = self.saved.as_ref().filter(|(index, _)| *index == snapshot.index);
                 self.store = saved.ok_or(Diverging::NoState(snapshot.index))?.1.clone();
-                (self.replaced, self.nodes_changed) = (true, true);
+                self.replaced = true;
+                self.nodes_changed = true;
                 let passed = self.writes.split_off(&Index(snapshot.index.0 + 1));
                 let lost = std::mem::replace(&mut self.writes, passed);
                 self.answers.extend(lost.into_values().map(|(ticket, _)| (ticket, Answer::Unknown)));
@@ -633,8 +634,11 @@ impl Replica {
         {
             tracing::info!(payload = %peer.name, "New leader elected");
         }
-        (view.caught_up, view.leading, view.epoch) = (caught_up, leading, self.status.epoch);
-        (view.lease_until, view.leader) = (lease_until, leader);
+        view.caught_up = caught_up;
+        view.leading = leading;
+        view.epoch = self.status.epoch;
+        view.lease_until = lease_until;
+        view.leader = leader;
         view.applied = self.status.applied;
     }
 

@@ -91,7 +91,9 @@ mod tests {
 
     #[test]
     fn what_lasts_is_told_once() {
-        let (mut reports, mut store, mut index) = (Reports::default(), Store::default(), 0);
+        let mut reports = Reports::default();
+        let mut store = Store::default();
+        let mut index = 0;
         let mut told = |now, servers: Vec<Server>, level: Option<u32>| {
             let mut apply = |command: Command| {
                 index += 1;

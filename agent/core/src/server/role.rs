@@ -172,7 +172,8 @@ impl Role {
         mut rng: Rng,
         now: Instant,
     ) -> Result<Self, CannotStart> {
-        let (engine, cluster) = (found.engine, found.cluster);
+        let engine = found.engine;
+        let cluster = found.cluster;
         let me = Voter { engine, node: config.me };
         let expect = if cluster.is_some() { 0 } else { config.expect as usize };
         let mut bootstrap = Bootstrap::new(me, expect, config.algorithm, found.promise.as_deref())?;
@@ -418,7 +419,8 @@ impl Role {
         self.resolve(&mut command);
         match &mut self.replica {
             Some(replica) if command.level() > replica.store().feature_level() => {
-                let (needed, cluster) = (command.level(), replica.store().feature_level());
+                let needed = command.level();
+                let cluster = replica.store().feature_level();
                 let refused = Outcome::Refused(Refusal::Level { needed, cluster });
                 effects.push(Effect::Answer { ticket, answer: Answer::Applied(refused) });
             }

@@ -226,11 +226,13 @@ fn a_node_with_a_new_name_takes_the_place_of_its_former_self_at_once() {
 fn a_long_list_is_gone_through_in_slices_and_the_dead_come_first() {
     let mut desk = Desk::default();
     let mut members: Vec<Member> = (0..2000).map(|id| member(&format!("n{id:04}"), id + 10, ALIVE)).collect();
-    let (mut calls, mut writes) = (0, 0);
+    let mut calls = 0;
+    let mut writes = 0;
     while calls == 0 || !desk.reconciler.is_finished() {
         let commands = desk.wish(0, &members);
         assert!(commands.len() <= 256);
-        (calls, writes) = (calls + 1, writes + commands.len());
+        calls = calls + 1;
+        writes = writes + commands.len();
         commands.into_iter().for_each(|command| desk.apply(command));
     }
     assert_eq!((calls, writes), (8, 2000), "each member is looked at once");
@@ -416,7 +418,8 @@ fn whoever_is_about_to_leave_goes_first_and_is_not_added_again() {
     let mut polls = Polls::default();
     let mut gossip = vec![server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, ALIVE)];
     tag(&mut gossip[2]).insert("leaving".to_owned(), "1".to_owned());
-    let (two, three) = (servers(&[(1, 11), (2, 12)], &[]), servers(&[(1, 11), (2, 12), (3, 13)], &[]));
+    let two = servers(&[(1, 11), (2, 12)], &[]);
+    let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
     assert_eq!(polls.wish(0, &three, &gossip), None, "a server that does not follow yet could not hear of its removal");
     polls.caught_up(13);
     assert_eq!(polls.wish(0, &three, &gossip), Some(two.clone()));
@@ -539,7 +542,8 @@ fn untrusted_gossip_ignores_an_exact_copy_of_an_external_node() {
 
 /// The members that are believed, and the claims that are probed.
 fn screen(claims: &mut Claims, members: &[Member]) -> (Vec<Member>, Vec<ServerClaim>) {
-    let (members, mut effects) = (claims.filter(members, Uuid::from_u128(1), Some(CLUSTER), Instant(0)), Vec::new());
+    let members = claims.filter(members, Uuid::from_u128(1), Some(CLUSTER), Instant(0));
+    let mut effects = Vec::new();
     claims.probe(Instant(0), &mut effects);
     let claim = |effect| if let Effect::ConfirmServer(claim) = effect { Some(claim) } else { None };
     (members, effects.into_iter().filter_map(claim).collect())
@@ -563,7 +567,8 @@ fn a_copy_neither_moves_revives_removes_nor_doubles_a_server() {
 #[test]
 fn a_recovery_is_believed_once_it_is_confirmed() {
     let before = [server(2, 2, MemberStatus::Alive)];
-    let (mut claims, mut after) = (Claims::trusting(&before, Some(CLUSTER)), before.clone());
+    let mut claims = Claims::trusting(&before, Some(CLUSTER));
+    let mut after = before.clone();
     tag(&mut after[0]).insert("cluster".to_owned(), lineage::next(CLUSTER, Uuid::nil()).to_string());
     let (members, probes) = screen(&mut claims, &after);
     assert!(members == before && !claims.supersedes(after[0].id, CLUSTER));

@@ -33,7 +33,8 @@ fn emptied(n: u16, gap: u64, to: fn(u16, u16) -> Vec<u16>) -> u64 {
         for member in 1..=3 {
             world.kill(member);
             world.start_as(id(100 + u128::from(member)), &name(member), address(member));
-            let (now, to) = (world.now, to(member, n).into_iter().map(address).collect());
+            let now = world.now;
+            let to = to(member, n).into_iter().map(address).collect();
             world.with(address(member), |gossip| gossip.join(now, to, 1));
             world.run_ms(gap);
         }

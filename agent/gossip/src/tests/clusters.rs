@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 fn make_server(world: &mut World, n: u16, cluster: Option<u64>) {
-    let (now, mut tags) = (world.now, BTreeMap::from([("role".to_owned(), "consul".to_owned())]));
+    let now = world.now;
+    let mut tags = BTreeMap::from([("role".to_owned(), "consul".to_owned())]);
     tags.extend(cluster.map(|cluster| ("cluster".to_owned(), Uuid::from_u64_pair(cluster, n.into()).to_string())));
     world.with(address(n), |gossip| gossip.set_tags(now, tags));
 }

@@ -29,7 +29,8 @@ fn drop_packets(world: &mut World, n: u16) {
 #[test]
 fn ended_processes_fail_sooner_than_silent_machines() {
     for seed in 0..3 {
-        let (ended, silent) = (detection(seed, World::kill), detection(seed, drop_packets));
+        let ended = detection(seed, World::kill);
+        let silent = detection(seed, drop_packets);
         eprintln!("ended {ended:?}, silent {silent:?}");
         assert!(ended < Duration::from_secs(7), "{ended:?}");
         assert!((6..11).contains(&silent.as_secs()), "{silent:?}");
@@ -39,7 +40,9 @@ fn ended_processes_fail_sooner_than_silent_machines() {
 #[test]
 fn refused_connections_alone_fail_nobody() {
     let mut world = World::cluster(1, 30);
-    (world.loss, world.tcp, world.refuses_tcp) = (20, false, true);
+    world.loss = 20;
+    world.tcp = false;
+    world.refuses_tcp = true;
     world.run(120);
     assert_eq!(world.failures(), []);
 }

@@ -140,7 +140,9 @@ fn members_that_take_each_other_for_dead_exchange_one_notice() {
     world.cuts.extend([(address(1), address(2)), (address(2), address(1))]);
     world.run(30);
     world.cuts.clear();
-    let (now, other, before) = (world.now, world.gossip(2).me(), world.packets);
+    let now = world.now;
+    let other = world.gossip(2).me();
+    let before = world.packets;
     world.with(address(1), |gossip| gossip.tell_down(now, other));
     world.run(1);
     assert_eq!(world.packets - before, 1);

@@ -25,7 +25,11 @@ fn row(number: u32) -> Row {
     let tags = Arc::new(tags.map(|key| (key.to_owned(), "node".to_owned())).into());
     let name = format!("node-{number}").as_str().into();
     let card = Card { id: who(number).id, counter: 1, version: 1, name, tags };
-    let (incarnation, state, left, pruned, down_ms) = (0, WireState::Alive, false, false, 0);
+    let incarnation = 0;
+    let state = WireState::Alive;
+    let left = false;
+    let pruned = false;
+    let down_ms = 0;
     Row { who: who(number), incarnation, state, left, pruned, down_ms, card: Some(card) }
 }
 
@@ -87,7 +91,8 @@ fn joined(count: u32) -> (Gossip, Cost) {
 
 #[test]
 fn joining_a_large_cluster_costs_each_member_the_same() {
-    let (small, large) = (joined(2000).1, joined(16_000).1);
+    let small = joined(2000).1;
+    let large = joined(16_000).1;
     eprintln!("{small:?}, {large:?}");
     assert!(large.looks < 3 * small.looks, "foca does not search through all members for each");
     assert!(large.most <= SLICE && small.most <= SLICE, "no turn is long");

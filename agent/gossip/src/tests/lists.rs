@@ -25,7 +25,8 @@ fn a_change_that_gossip_has_lost_arrives_before_the_next_push_pull() {
     world.setup = |config| config.push_pull_period *= 1000;
     world.grow(12);
     world.run(20);
-    let (now, too_large) = (world.now, [("large".to_owned(), "x".repeat(2000))]);
+    let now = world.now;
+    let too_large = [("large".to_owned(), "x".repeat(2000))];
     world.with(address(3), |gossip| gossip.set_tags(now, too_large.into()));
     world.run(5);
     let knowing = (1..=12).filter(|n| world.gossip(*n).members().iter().any(|one| one.tags.contains_key("large")));

@@ -52,7 +52,8 @@ fn detection(n: u16, kills: u64) -> Vec<Duration> {
 fn a_killed_agent_is_failed_within_four_and_a_half_seconds() {
     for n in [2, 4, 5, 7, 9] {
         let times = detection(n, 60);
-        let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+        let median = times[times.len() / 2];
+        let worst = times[times.len() - 1];
         eprintln!("{n} members: median {median:?}, worst {worst:?}");
         if n > 2 {
             assert!(median <= Duration::from_millis(4500), "{n} members: median {median:?}");
@@ -65,7 +66,8 @@ fn a_killed_agent_is_failed_within_four_and_a_half_seconds() {
 fn nobody_fails_falsely_under_loss() {
     for tcp in [true, false] {
         let mut world = World::cluster(7, 7);
-        (world.loss, world.tcp) = (30, tcp);
+        world.loss = 30;
+        world.tcp = tcp;
         world.run(600);
         assert_eq!(world.failures(), [], "tcp {tcp}");
         world.loss = 0;
@@ -328,7 +330,8 @@ proptest::proptest! {
     fn noise_is_survived(noise in proptest::collection::vec(proptest::num::u8::ANY, 0..200), at in 0_usize..2000, turn in 1_u8..) {
         thread_local!(static SEEN: Vec<(bool, bytes::Bytes)> = seen());
         let mut world = World::cluster(17, 3);
-        let (now, from) = (world.now, address(2));
+        let now = world.now;
+        let from = address(2);
         SEEN.with(|seen| for (packet, bytes) in seen {
             let mut bent = bytes.to_vec();
             let at = at % bent.len();

@@ -4,7 +4,8 @@ use lictor_catalog::{Check, Status};
 
 /// The status of an alias of these checks, and why, in Consul's words.
 pub fn follow<'a>(checks: impl Iterator<Item = &'a Check>) -> (Status, String) {
-    let (mut status, mut found) = (Status::Passing, None);
+    let mut status = Status::Passing;
+    let mut found = None;
     for check in checks {
         if check.status > status || found.is_none() {
             // The reason of another alias is left out: two that follow each other would repeat it for ever.

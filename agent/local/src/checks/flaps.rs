@@ -54,9 +54,11 @@ mod tests {
 
     #[test]
     fn a_check_that_alternates_is_flapping_until_it_was_steady_for_a_while() {
-        let (mut flaps, half_life) = (Flaps::default(), Duration::from_secs(60));
+        let mut flaps = Flaps::default();
+        let half_life = Duration::from_secs(60);
         let mut at = |second: u64, status| flaps.count(Instant(0) + Duration::from_secs(second), status, half_life);
-        let (good, odd) = (Status::Passing, Status::Warning);
+        let good = Status::Passing;
+        let odd = Status::Warning;
         assert_eq!([at(0, good), at(10, odd), at(20, good), at(30, odd)], [None, None, None, Some(odd)]);
         assert!((4..60).all(|turn| at(turn * 10, if turn % 2 == 0 { good } else { odd }) == Some(odd)));
         let steady = (60..200).find(|turn| at(turn * 10, good).is_none()).expect("it ends");

@@ -68,13 +68,23 @@ impl Kind {
         if args.is_empty() {
             args = object.strings("ScriptArgs")?;
         }
-        let (node, service, container) = (text("AliasNode")?, text("AliasService")?, text("DockerContainerID")?);
-        let (url, tcp, udp) = (text("HTTP")?, text("TCP")?, text("UDP")?);
-        let (grpc, h2ping, unit) = (text("GRPC")?, text("H2PING")?, text("OSService")?);
+        let node = text("AliasNode")?;
+        let service = text("AliasService")?;
+        let container = text("DockerContainerID")?;
+        let url = text("HTTP")?;
+        let tcp = text("TCP")?;
+        let udp = text("UDP")?;
+        let grpc = text("GRPC")?;
+        let h2ping = text("H2PING")?;
+        let unit = text("OSService")?;
         // Read all fields, even unused ones, so that a wrong type is always refused.
-        let (method, body, shell, header) = (text("Method")?, text("Body")?, text("Shell")?, header(object)?);
+        let method = text("Method")?;
+        let body = text("Body")?;
+        let shell = text("Shell")?;
+        let header = header(object)?;
         let disable_redirects = object.boolean("DisableRedirects")?;
-        let (tcp_tls, grpc_tls) = (object.boolean("TCPUseTLS")?, object.boolean("GRPCUseTLS")?);
+        let tcp_tls = object.boolean("TCPUseTLS")?;
+        let grpc_tls = object.boolean("GRPCUseTLS")?;
         let h2ping_tls = object.boolean("H2PingUseTLS")? || object.get("H2PingUseTLS").is_none();
         let kind = if !node.is_empty() || !service.is_empty() {
             Self::Alias { node, service }

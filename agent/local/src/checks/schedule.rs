@@ -189,7 +189,8 @@ impl Checks {
     pub fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, runner)) = self.runners.get_key_value(key) else { return };
         let (key, Kind::Ttl(ttl)) = (Arc::clone(key), &runner.spec.kind) else { return };
-        let (old, new) = (runner.phase, now + *ttl);
+        let old = runner.phase;
+        let new = now + *ttl;
         if let Phase::Beating(at) = old {
             self.ttl.remove(&(at, Arc::clone(&key)));
         }
@@ -266,7 +267,8 @@ impl Checks {
     /// Starts the checks that are due, within the limits.
     pub fn start_due(&mut self, now: Instant, output_max: usize) -> Vec<Start> {
         if now.since(self.window_start) >= START_WINDOW {
-            (self.window_start, self.window_starts) = (now, 0);
+            self.window_start = now;
+            self.window_starts = 0;
         }
         let mut starts = Vec::new();
         while self.window_starts < STARTS_MAX {
@@ -419,7 +421,8 @@ mod tests {
         for number in 0..1_000 {
             checks.begin(start, &key(&format!("c{number}")), tcp(), None);
         }
-        let (mut now, mut done) = (start, 0);
+        let mut now = start;
+        let mut done = 0;
         while let Some(at) = checks.deadline().filter(|at| *at < start + SECOND * 10) {
             now = now.max(at);
             let begun = checks.start_due(now, 4096);

@@ -29,7 +29,8 @@ impl Target {
             Kind::Expect { check, .. } => return Some(Self { kind: kind.clone(), ..Self::of(check)? }),
             _ => return None,
         };
-        let (local_path_port, protocol) = (authority.port_u16().or(default_port)?, protocol.to_owned());
+        let local_path_port = authority.port_u16().or(default_port)?;
+        let protocol = protocol.to_owned();
         let path = ExposePath { listener_port: 0, path, local_path_port, protocol, parsed_from_check: true };
         Some(Self { path, kind: kind.clone(), authority })
     }

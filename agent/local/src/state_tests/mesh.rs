@@ -39,8 +39,10 @@ impl Bench {
 
 #[test]
 fn a_check_goes_through_the_proxy_while_that_exposes_checks() {
-    let (mut bench, on) = (Bench::new(), json!({"Checks": true}));
-    let (direct, exposed) = (("http://localhost:80/a".to_owned(), 0), ("http://10.0.0.2:21500/a".to_owned(), 21500));
+    let mut bench = Bench::new();
+    let on = json!({"Checks": true});
+    let direct = ("http://localhost:80/a".to_owned(), 0);
+    let exposed = ("http://10.0.0.2:21500/a".to_owned(), 21500);
     let inherit = |is_enabled| Change::InheritExposedChecks { proxy: "p".into(), is_enabled };
     for (change, expected) in [
         (web(&["a"]), &direct),
@@ -59,7 +61,8 @@ fn a_check_goes_through_the_proxy_while_that_exposes_checks() {
 
 #[test]
 fn a_proxy_is_not_shown_listeners_that_its_registration_claims() {
-    let (mut bench, paths) = (Bench::new(), json!({"Paths": [{"Path": "/admin", "ListenerPort": 9}]}));
+    let mut bench = Bench::new();
+    let paths = json!({"Paths": [{"Path": "/admin", "ListenerPort": 9}]});
     bench.apply(web(&["a"])).unwrap();
     for (exposes, expected) in [(false, vec![]), (true, vec![("/a".to_owned(), 21500)])] {
         let proxy = json!({

@@ -33,8 +33,8 @@ impl Assembly<'_> {
     pub(super) fn mesh_gateway(&mut self, own: &str, previous: Option<&Role>) -> Result<MeshGateway, Failure> {
         let previous = if let Some(Role::MeshGateway(previous)) = previous { Some(previous) } else { None };
         let mut unknown = BTreeSet::new();
-        let (services, datacenters) =
-            (self.local_targets(previous), self.other_datacenters(own, previous, &mut unknown));
+        let services = self.local_targets(previous);
+        let datacenters = self.other_datacenters(own, previous, &mut unknown);
         Ok(MeshGateway { services: Arc::new(services?), datacenters: Arc::new(datacenters?), unknown })
     }
 
@@ -43,15 +43,18 @@ impl Assembly<'_> {
         previous: Option<&MeshGateway>,
     ) -> Result<BTreeMap<(String, String), LocalTarget>, Failure> {
         let names = read!(self, Resource::Services, Names);
-        let (entries, names) = (read!(self, Resource::ResolverEntries, ResolverEntries)?, names?);
+        let entries = read!(self, Resource::ResolverEntries, ResolverEntries)?;
+        let names = names?;
         let resolvers: HashMap<_, _> = entries.iter().map(|entry| (folded(&entry.name), entry)).collect();
-        let (plain, whole) = (ServiceResolver::default(), Subset::default());
+        let plain = ServiceResolver::default();
+        let whole = Subset::default();
         let mut targets = Vec::new();
         for service in names.iter() {
             let resolver = resolvers.get(&folded(service)).copied().unwrap_or(&plain);
             for (name, subset) in resolver.subsets.iter().chain([(&String::new(), &whole)]) {
                 let key = (service.clone(), name.clone());
-                let (only_passing, connect_timeout) = (subset.only_passing, resolver.connect_timeout.get());
+                let only_passing = subset.only_passing;
+                let connect_timeout = resolver.connect_timeout.get();
                 let target = match (self.instances(service, &subset.filter, true, None), previous) {
                     (Ok(instances), _) if instances.is_empty() => None,
                     (Ok(instances), _) => Some(Ok(LocalTarget { instances, only_passing, connect_timeout })),

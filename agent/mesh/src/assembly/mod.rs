@@ -159,8 +159,8 @@ impl<'a> Assembly<'a> {
         let leaf = read!(self, Resource::Leaf(service.to_owned()), Leaf);
         let intentions = read!(self, Resource::Intentions(service.to_owned()), Intentions);
         // A running proxy would go on with its last intentions.
-        let (leaf, intentions) =
-            (leaf?, if is_running { self.tolerate(intentions)?.unwrap_or_default() } else { intentions? });
+        let leaf = leaf?;
+        let intentions = if is_running { self.tolerate(intentions)?.unwrap_or_default() } else { intentions? };
         if intentions.requires_jwt {
             self.warnings.push(format!("JWTs are not verified, so the intentions of {service:?} that need one deny"));
         }
@@ -196,7 +196,8 @@ impl<'a> Assembly<'a> {
             Ok(settings) if !peer.is_empty() => (settings, Some("peering is not supported".to_owned())),
             Ok(settings) => (settings, None),
         };
-        let (domain, remote) = (&origin.roots.trust_domain, origin.remote(datacenter));
+        let domain = &origin.roots.trust_domain;
+        let remote = origin.remote(datacenter);
         let datacenter = or(datacenter, origin.datacenter);
         let found = if let Some(problem) = problem {
             self.warnings.push(format!("the upstream {name:?} gets no traffic: {problem}"));
@@ -207,7 +208,8 @@ impl<'a> Assembly<'a> {
             let overrides = ChainOverrides { mesh_gateway: upstream.mesh_gateway.clone(), protocol, connect_timeout };
             self.outbound(name, overrides, remote, origin)?
         } else {
-            let (cluster, mut unknown) = (format!("{name}.{DEFAULT}.{datacenter}.query.{domain}"), BTreeSet::new());
+            let cluster = format!("{name}.{DEFAULT}.{datacenter}.query.{domain}");
+            let mut unknown = BTreeSet::new();
             let result = self.noting(&cluster, &mut unknown, |this| {
                 this.read(Resource::Query(name.clone(), remote), |data| match data {
                     Data::Query { service, datacenter: found_in, instances } => Some(direct(
@@ -299,7 +301,10 @@ impl<'a> Assembly<'a> {
         let leaf: Result<Arc<Leaf>, _> = read!(self, Resource::Leaf(gateway.to_owned()), Leaf);
         let entry = or_default(read!(self, Resource::IngressEntry(gateway.to_owned()), IngressEntry));
         let links = read!(self, Resource::GatewayServices(gateway.to_owned()), GatewayServices);
-        let (roots, leaf, entry, links) = (read!(self, Resource::Roots, Roots)?, leaf?, entry?, links?);
+        let roots = read!(self, Resource::Roots, Roots)?;
+        let leaf = leaf?;
+        let entry = entry?;
+        let links = links?;
         let origin = Origin { roots: &roots, datacenter: leaf.datacenter(), is_denied };
         let services =
             links.iter().filter(|link| link.gateway_kind == ServiceKind::IngressGateway.as_str()).map(|link| {
@@ -377,7 +382,8 @@ fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Ins
         ms @ 1.. => SignedDuration(ms.saturating_mul(1_000_000)),
         _ => CONNECT_TIMEOUT,
     };
-    let (service, datacenter) = (service.to_owned(), datacenter.to_owned());
+    let service = service.to_owned();
+    let datacenter = datacenter.to_owned();
     let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
     let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };
     let target = ChainTarget {

@@ -123,13 +123,15 @@ struct Follower<'a, H> {
 
 impl<H: Host> Follower<'_, H> {
     async fn run(mut self) {
-        let (mut delay, context) = (POLL_INTERVAL, self.context);
+        let mut delay = POLL_INTERVAL;
+        let context = self.context;
         loop {
             let result = self.copy().await;
             if matches!(result.as_deref(), Ok([])) {
                 delay = POLL_INTERVAL;
             } else {
-                (self.index, delay) = (0, (delay * 2).min(2 * RETRY_DELAY));
+                self.index = 0;
+                delay = (delay * 2).min(2 * RETRY_DELAY);
             }
             context.report(&self.list.path(), result);
             sleep(context.host, delay).await;
@@ -184,7 +186,8 @@ impl<H: Host> Follower<'_, H> {
     }
 
     async fn complete(&mut self, rows: &mut [Value], path: &str, id: &str, field: &str) -> Result<(), ConsulError> {
-        let (own, mut used) = (self.context.host.view().store.acl().clone(), BTreeMap::new());
+        let own = self.context.host.view().store.acl().clone();
+        let mut used = BTreeMap::new();
         for row in rows.iter_mut().filter(|row| row.is_object() && row[field].is_null()) {
             let key = (row[id].as_str().unwrap_or_default().to_owned(), row["ModifyIndex"].as_u64());
             // The secret of a token never changes.
@@ -257,7 +260,8 @@ fn acl_changes(
     let is_linked = |Grants { policies, roles, .. }: &Grants| {
         policies.iter().all(|id| own.policy(*id).is_some()) && roles.iter().all(|id| own.role(*id).is_some())
     };
-    let (stored, mut changes) = (rows(own), Vec::new());
+    let stored = rows(own);
+    let mut changes = Vec::new();
     for (id, row) in differences(rows(source), &stored, is_kept) {
         let grants = match &row {
             Some(AclRow::Role(role)) => Some(&role.grants),

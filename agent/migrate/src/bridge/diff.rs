@@ -41,7 +41,8 @@ impl Rows {
         rows.node.meta.insert(MIRROR.to_owned(), "true".to_owned());
         // Consul can take a minute to give that check to an agent that has returned.
         if is_alive && store.check(&node.name, SERF_HEALTH).is_none() {
-            let (id, name) = (CheckId::from(MIRROR), "Serf Health Status".to_owned());
+            let id = CheckId::from(MIRROR);
+            let name = "Serf Health Status".to_owned();
             rows.checks.push(Arc::new(Check {
                 node: node.name.clone(),
                 id,
@@ -78,7 +79,8 @@ impl Rows {
         }
         for service in services {
             let id = service.id.folded();
-            let (stored, checks) = (target.service(&node.name, &id), || [rows(""), rows(&id)].concat());
+            let stored = target.service(&node.name, &id);
+            let checks = || [rows(""), rows(&id)].concat();
             if stored.is_none_or(|stored| essence(stored) != essence(service)) {
                 let service = Service { proxy: service.proxy.clone(), ..essence(service) };
                 writes.push(register(node, Some(service), checks()));
@@ -147,7 +149,8 @@ pub(super) fn request(write: &Command) -> Option<(&'static str, Value)> {
     // Older releases refuse the fields of later ones, even empty.
     let service = service.as_ref().and_then(|service| {
         let mut row = without_zeros(&service_json(service))?;
-        (row["Meta"], row["Tags"]) = (json!(service.meta), json!(service.tags));
+        row["Meta"] = json!(service.meta);
+        row["Tags"] = json!(service.tags);
         if !service.extension.ports.is_empty() {
             row["Port"] = Value::Null;
         }

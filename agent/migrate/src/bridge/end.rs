@@ -29,7 +29,8 @@ pub(super) async fn watch<H: Host>(context: &Context<'_, H>, index: Index) -> Re
 }
 
 async fn later_use<H: Host>(context: &Context<'_, H>, index: Index) -> Result<Vec<String>, ConsulError> {
-    let (consul, mut written) = (&context.consul, Vec::new());
+    let consul = &context.consul;
+    let mut written = Vec::new();
     let members = read_members(context).await?;
     for (name, target) in [("keys", "kv/?keys&separator=/"), ("sessions", "session/list")] {
         let reply = consul.send(&consul.call(Method::Get, target, &Value::Null), TIMEOUT).await?;

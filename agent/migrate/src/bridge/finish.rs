@@ -72,14 +72,16 @@ pub(super) async fn import<H: Host>(context: &Context<'_, H>) -> Result<(), Brid
 }
 
 async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
-    let (Context { host, consul, .. }, config) = (context, &context.host.facts().config);
+    let Context { host, consul, .. } = context;
+    let config = &context.host.facts().config;
     let archive =
         consul.expect(&consul.call(Method::Get, "snapshot?consistent", &Value::Null), SNAPSHOT_TIMEOUT).await?.body;
     let target =
         Target { datacenter: Some(&config.datacenter), session_ttl_exact: config.http_config.session_ttl_exact };
     let Snapshot { store, report, .. } = consul.compute(|| snapshot::unpack(&archive[..], target))?;
     drop(archive);
-    let (id, delayed) = (host.rng().number(), delayed_keys(context, &store).await?);
+    let id = host.rng().number();
+    let delayed = delayed_keys(context, &store).await?;
     let count = stage(*host, id, &store, By::Leader).await;
     let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
     // This brings the last external nodes, and finds an agent that has returned meanwhile.
@@ -105,7 +107,8 @@ async fn delayed_keys<H: Host>(
 ) -> Result<Vec<String>, ConsulError> {
     let former: BTreeSet<_> = store.former_locks().filter(|(_, key)| !key.is_empty()).collect();
     let keys = Vec::from_iter(former.into_iter().rev().take(FORMER_LOCKS_MAX).map(|(_, key)| key));
-    let (session, mut delayed) = (host.secret(), Vec::new());
+    let session = host.secret();
+    let mut delayed = Vec::new();
     for keys in keys.chunks(OPERATIONS_MAX) {
         let locks = keys.iter().map(|key| json!({"KV": {"Verb": "lock", "Key": key, "Session": session}})).collect();
         let reply = consul.send(&consul.call(Method::Put, "txn", &locks), TIMEOUT).await?;

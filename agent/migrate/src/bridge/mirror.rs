@@ -43,7 +43,8 @@ pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) 
 pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BTreeMap<Arc<str>, Member>, ConsulError> {
     let member = |row: &Value| {
         // 3 has left, and 4 has failed.
-        let (name, is_alive) = (row["Name"].as_str()?, row["Status"].as_u64()? < 3);
+        let name = row["Name"].as_str()?;
+        let is_alive = row["Status"].as_u64()? < 3;
         Some(Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" })
     };
     let members: Option<_> = context.consul.members().await?.iter().map(member).collect();
@@ -61,7 +62,8 @@ pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<
         .await
         .ok()
         .filter(|view| view.leading && view.store.bridge() == Some(bridge));
-    let (store, local) = (view.ok_or(BridgeError::Outdated)?.store.clone(), host.local());
+    let store = view.ok_or(BridgeError::Outdated)?.store.clone();
+    let local = host.local();
     let members = local.members.iter().map(|one| Member {
         name: one.name.to_string(),
         is_alive: one.is_live(),
@@ -93,14 +95,16 @@ pub(super) struct Mirror {
 impl Mirror {
     /// Returns after a write to Consul, whose catalog must then be read anew.
     async fn follow<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
-        let (host, (mut consul, index)) = (context.host, read_catalog(context, 0).await?);
+        let host = context.host;
+        let (mut consul, index) = read_catalog(context, 0).await?;
         let mut next = Box::pin(read_catalog(context, index));
         while !self.pass(context, &mut consul).await? {
             if let (Some(result), ()) =
                 join(unless(sleep(host, INTERVAL_MAX), &mut next), sleep(host, INTERVAL_MIN)).await
             {
                 let (catalog, index) = result?;
-                (consul, next) = (catalog, Box::pin(read_catalog(context, index)));
+                consul = catalog;
+                next = Box::pin(read_catalog(context, index));
             }
         }
         Ok(())
@@ -135,7 +139,9 @@ impl Mirror {
         let warning = if blockers.is_empty() { finish::warning(context, consul).await? } else { None };
         context.report("mirror", Ok(problems));
         let mut findings = context.state.findings();
-        (findings.machines, findings.compared, findings.blockers) = (Some(machines), Some(begun), Some(blockers));
+        findings.machines = Some(machines);
+        findings.compared = Some(begun);
+        findings.blockers = Some(blockers);
         findings.warning = warning;
         Ok(!accepted.is_empty())
     }
@@ -144,7 +150,8 @@ impl Mirror {
 /// Only for the registration of a service that Consul has.
 fn digest(write: &Command, consul: &Store) -> Option<u64> {
     let Command::Register(register) = write else { return None };
-    let (node, service) = (&register.node.name, register.service.as_ref()?);
+    let node = &register.node.name;
+    let service = register.service.as_ref()?;
     let checks =
         Vec::from_iter(register.checks.iter().map(|check| consul.check(node, &check.id).map(|row| row.modify_index.0)));
     let state = (request(write)?.1.to_string(), consul.service(node, &service.id)?.modify_index.0, checks);
@@ -156,7 +163,8 @@ pub(super) async fn execute<H: Host>(
     context: &Context<'_, H>,
     actions: Vec<(Cluster, Arc<str>, Action)>,
 ) -> (Vec<Command>, Vec<String>) {
-    let (mut accepted, mut errors) = (Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut errors = Vec::new();
     let all = Vec::from_iter(actions.into_iter().map(|(cluster, name, action)| act(context, cluster, name, action)));
     let mut results = stream::iter(all).buffer_unordered(CONCURRENCY);
     while let Some((name, writes, error)) = results.next().await {
@@ -180,7 +188,9 @@ async fn act<H: Host>(
     name: Arc<str>,
     action: Action,
 ) -> (Arc<str>, Vec<Command>, Option<BridgeError>) {
-    let (Context { host, consul, .. }, mut accepted, mut error) = (context, Vec::new(), None);
+    let Context { host, consul, .. } = context;
+    let mut accepted = Vec::new();
+    let mut error = None;
     match (cluster, action) {
         (Cluster::Consul, Action::Prune(node)) => error = consul.prune(&node).await.err().map(Into::into),
         (Cluster::Lictor, Action::Prune(node)) => {

@@ -66,7 +66,8 @@ pub async fn run<H: Host>(host: &H, state: &State) {
         view.store.bridge().map(|bridge| (Arc::clone(bridge), term))
     };
     loop {
-        let (leadership, current) = (host.leadership(), duty());
+        let leadership = host.leadership();
+        let current = duty();
         let Some((consul, bridge, term)) =
             current.clone().and_then(|(bridge, term)| Some((Consul::of(host, &bridge)?, bridge, term)))
         else {

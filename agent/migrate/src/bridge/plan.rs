@@ -99,7 +99,8 @@ pub(super) struct Planner {
 
 impl Planner {
     pub(super) fn plan(&mut self, consul: &Side, lictor: &Side, now: Instant, is_confirmed: bool) -> Plan {
-        (self.now, self.former_waits) = (now, std::mem::take(&mut self.waits));
+        self.now = now;
+        self.former_waits = std::mem::take(&mut self.waits);
         let names = |side: &Side| {
             Vec::from_iter(side.store.nodes().map(|node| node.name.folded()).chain(side.members.keys().cloned()))
         };
@@ -108,7 +109,8 @@ impl Planner {
             consul.unreadable.iter().map(|(name, cause)| format!("Consul's node {name} is not understood: {cause}")),
         );
         for name in BTreeSet::from_iter([consul, lictor].into_iter().flat_map(names)) {
-            let (in_consul, in_lictor) = (consul.has_live_agent(&name), lictor.has_live_member(&name));
+            let in_consul = consul.has_live_agent(&name);
+            let in_lictor = lictor.has_live_member(&name);
             match (in_consul && !consul.is_server(&name), in_lictor && !lictor.is_server(&name)) {
                 (true, true) => plan.machines.both.push(name.to_string()),
                 (true, false) => plan.machines.consul.push(name.to_string()),

@@ -92,7 +92,8 @@ fn a_mirror_follows_its_node_to_the_other_side_and_only_changes_are_written() {
 
 #[test]
 fn the_loss_of_most_nodes_waits_for_a_confirmation_and_an_unreadable_one_stays() {
-    let (mut fleet, names) = (Fleet::default(), ["a", "b", "c", "d", "e", "f"]);
+    let mut fleet = Fleet::default();
+    let names = ["a", "b", "c", "d", "e", "f"];
     names.iter().for_each(|name| fleet.consul.join(name, Status::Passing, ""));
     fleet.run(1);
     names.iter().for_each(|name| fleet.consul.leave(name));

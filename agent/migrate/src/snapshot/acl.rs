@@ -41,13 +41,16 @@ pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), B
 
 pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
-    let (id, name, text) = (uuid(&row, "ID")?, row.string("Name")?, row.string("Rules")?);
+    let id = uuid(&row, "ID")?;
+    let name = row.string("Name")?;
+    let text = row.string("Rules")?;
     let Rules { rules, ignored } =
         if AclPolicy::is_built_in(id) { Rules::default() } else { Rules::parse_stored(&text)? };
     for ignored in ignored {
         state.report.add(IGNORED_RULES, format_args!("{name}: {ignored}"));
     }
-    let (description, datacenters) = (row.string("Description")?, row.strings("Datacenters")?);
+    let description = row.string("Description")?;
+    let datacenters = row.strings("Datacenters")?;
     let (create_index, modify_index) = indexes(&row)?;
     let policy = AclPolicy { id, name, description, text, rules, datacenters, create_index, modify_index };
     state.import.insert(ImportRow::Acl(AclRow::Policy(Arc::new(policy))));
@@ -71,14 +74,16 @@ pub(super) fn role(state: &mut State, record: &Value) -> Result<(), BadRow> {
 
 pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
-    let (secret, creation, expiry) =
-        (row.string("SecretID")?, row.string("CreateTime")?, row.string("ExpirationTime")?);
+    let secret = row.string("SecretID")?;
+    let creation = row.string("CreateTime")?;
+    let expiry = row.string("ExpirationTime")?;
     if secret.is_empty() {
         return Err(BadRow::Invalid("SecretID"));
     }
     let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(BadRow::Invalid("ExpirationTime")));
     let (create_index, modify_index) = indexes(&row)?;
-    let (accessor, secret_digest) = (row.string("AccessorID")?, digest(&secret));
+    let accessor = row.string("AccessorID")?;
+    let secret_digest = digest(&secret);
     let token = Token {
         // Consul gives a legacy token its accessor only some time after its creation.
         accessor: match secret_digest.first_chunk() {
@@ -107,11 +112,13 @@ fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, BadRow> {
     let links = |name| row.objects(name)?.iter().map(|link| uuid(link, "ID")).collect::<Result<Vec<_>, BadRow>>();
     let mut grants = Grants { policies: links("Policies")?, roles: links("Roles")?, ..Grants::default() };
     for identity in row.objects("ServiceIdentities")? {
-        let (service, datacenters) = (identity.string("ServiceName")?, identity.strings("Datacenters")?);
+        let service = identity.string("ServiceName")?;
+        let datacenters = identity.strings("Datacenters")?;
         grants.services.push(ServiceIdentity { service, datacenters });
     }
     for identity in row.objects("NodeIdentities")? {
-        let (node, datacenter) = (identity.string("NodeName")?, identity.string("Datacenter")?);
+        let node = identity.string("NodeName")?;
+        let datacenter = identity.string("Datacenter")?;
         grants.nodes.push(NodeIdentity { node, datacenter });
     }
     for policy in row.objects("TemplatedPolicies")? {
@@ -133,7 +140,9 @@ fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, BadRow> {
 
 pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
-    let (name, kind, config) = (row.string("Name")?, row.string("Type")?, &record["Config"]);
+    let name = row.string("Name")?;
+    let kind = row.string("Type")?;
+    let config = &record["Config"];
     if let Err(cause) = check_method(&kind, config) {
         state.report.add(METHODS, format_args!("{name}: {cause}"));
         return Ok(());

@@ -79,7 +79,8 @@ impl Authorities {
 
     pub(super) fn config(state: &mut State, record: &Value) -> Result<(), BadRow> {
         let row = Object::of(record)?;
-        let (settings, default) = (Object::of(&record["Config"])?, Signing::default());
+        let settings = Object::of(&record["Config"])?;
+        let default = Signing::default();
         let life =
             |name, default| settings.duration(name).ok().flatten().filter(|life| !life.is_zero()).unwrap_or(default);
         let signing = Signing {
@@ -88,7 +89,8 @@ impl Authorities {
             root_life: life("RootCertTTL", default.root_life),
             state: row.string_map("State")?,
         };
-        let (provider, trust_domain) = (row.string("Provider")?, uuid(&row, "ClusterID")?);
+        let provider = row.string("Provider")?;
+        let trust_domain = uuid(&row, "ClusterID")?;
         state.authorities.config = Some(Config { provider, trust_domain, signing, modify_index: indexes(&row)?.1 });
         Ok(())
     }
@@ -105,7 +107,8 @@ impl Authorities {
         inactive.sort_by_key(|old| old.replaced_ms);
         let retired: Vec<_> = inactive.iter().filter_map(|old| old.retired(&authority)).collect();
         if !retired.is_empty() {
-            let (config, cross_signed) = (String::new(), der(&root.cross_signed));
+            let config = String::new();
+            let cross_signed = der(&root.cross_signed);
             state.import.insert(ImportRow::Rotation(Rotation { config, forced: false, cross_signed, retired }));
         }
         state.import.insert(ImportRow::Authority(authority));
@@ -132,7 +135,8 @@ fn assemble(root: &Root, keys: &BTreeMap<String, Secret>, config: Option<Config>
     }
     let key = keys.get(&root.certificate).ok_or(Unusable::Incomplete)?;
     let authority = authority::import(trust_domain, &root.certificate, key.reveal())?;
-    let (serial, create_index) = (root.serial, root.create_index);
+    let serial = root.serial;
+    let create_index = root.create_index;
     Ok(Authority { serial, signing, create_index, modify_index: modify_index.max(create_index), ..authority })
 }
 

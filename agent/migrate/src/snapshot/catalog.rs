@@ -25,7 +25,8 @@ const PEER_FAILOVERS: Reason =
 /// A node, and perhaps one of its services or checks.
 pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
-    let (name, peer) = (row.string("Node")?, row.string("PeerName")?);
+    let name = row.string("Node")?;
+    let peer = row.string("PeerName")?;
     if !peer.is_empty() {
         state.report.add(OF_PEERS, peer);
         return Ok(());
@@ -114,7 +115,8 @@ fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), Bad
         let Some(service) = state.import.store().service(node, &check.service_id) else {
             return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(BadRow::Invalid("ServiceID")) };
         };
-        (check.service_name, check.service_tags) = (service.name.clone(), service.tags.clone());
+        check.service_name = service.name.clone();
+        check.service_tags = service.tags.clone();
     }
     let (create_index, modify_index) = indexes(row)?;
     state.import.insert(ImportRow::Check(Check { node: node.clone(), create_index, modify_index, ..check }));

@@ -22,7 +22,8 @@ pub(crate) enum RowKind {
 
 /// A store with these rows, and the positions of those that it lacks wholly or in part, with the reason.
 pub(crate) fn convert(kind: RowKind, rows: &mut [Value]) -> (Store, Vec<(usize, String)>) {
-    let (mut state, mut errors) = (State::default(), Vec::new());
+    let mut state = State::default();
+    let mut errors = Vec::new();
     for (position, row) in rows.iter_mut().enumerate() {
         let result = match kind {
             RowKind::Node => node(&mut state, row),

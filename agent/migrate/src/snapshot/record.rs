@@ -153,7 +153,8 @@ fn time(bytes: &[u8]) -> Option<Value> {
     let [1 | 2, rest @ ..] = bytes else { return None };
     let (seconds, rest) = rest.split_first_chunk()?;
     let (nanos, rest) = rest.split_first_chunk()?;
-    let (seconds, minutes) = (i64::from_be_bytes(*seconds), i16::from_be_bytes(*rest.first_chunk()?));
+    let seconds = i64::from_be_bytes(*seconds);
+    let minutes = i16::from_be_bytes(*rest.first_chunk()?);
     if seconds == 0 {
         return Some(Value::Null);
     }

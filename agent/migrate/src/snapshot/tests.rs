@@ -98,7 +98,8 @@ fn values_out_of_range_lose_no_row() {
         ),
     ];
     let (store, report) = read(&patch(encode(&records), "OO", b"o\xff")).unwrap();
-    let (node, check) = (store.node("DB").unwrap(), store.check("db", "web").unwrap());
+    let node = store.node("DB").unwrap();
+    let check = store.check("db", "web").unwrap();
     assert_eq!((node.address.as_str(), node.create_index), ("db.example", Index(LAST_INDEX)));
     assert_eq!((check.status, check.output.as_str(), &*check.service_name), (Status::Critical, "o\u{fffd}", "web"));
     assert_eq!(

@@ -85,7 +85,8 @@ async fn save_changes(conditions: &Conditions, data_dir: &Path) {
     loop {
         let active: Vec<_> = conditions.active(clock::now()).into_iter().map(|active| active.condition).collect();
         if saved.as_ref() != Some(&active) {
-            let (dir, content) = (data_dir.to_owned(), active.clone());
+            let dir = data_dir.to_owned();
+            let content = active.clone();
             // A failure is not logged: the disk has a condition of its own.
             let result = tokio::task::spawn_blocking(move || save(&dir, content)).await;
             saved = matches!(result, Ok(Ok(()))).then_some(active);
@@ -118,7 +119,8 @@ pub fn of_disk(data_dir: &Path) -> Option<Condition> {
     let bytes = |blocks| u128::from(blocks) * u128::from(stats.fragment_size());
     // Root may also use the reserved blocks.
     let free = if nix::unistd::geteuid().is_root() { stats.blocks_free() } else { stats.blocks_available() };
-    let (free, size) = (u64::try_from(bytes(free)).ok()?, u64::try_from(bytes(stats.blocks())).ok()?);
+    let free = u64::try_from(bytes(free)).ok()?;
+    let size = u64::try_from(bytes(stats.blocks())).ok()?;
     let has_inodes = stats.files() == 0 || stats.files_available() > 0;
     let (kind, state) = judge(free, size, has_inodes)?;
     Some(Condition::new(kind, format!("the file system of {} {state}", data_dir.display())))

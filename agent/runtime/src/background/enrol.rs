@@ -72,7 +72,8 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     };
     let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
     let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
-    let (datacenter, node) = (config.datacenter.clone(), config.node_name.as_str().into());
+    let datacenter = config.datacenter.clone();
+    let node = config.node_name.as_str().into();
     let asked = AskedSettings { datacenter, node, token, passed: false };
     let machine = Some(machine_id(config.data_dir.as_deref())?);
     let given = until_given("waiting for settings from the servers", async || {
@@ -152,14 +153,16 @@ pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
 
 /// How the agent introduces itself to servers.
 pub fn hello(config: &Resolved, node: Uuid) -> Hello {
-    let (datacenter, name) = (config.datacenter.clone(), config.node_name.clone());
+    let datacenter = config.datacenter.clone();
+    let name = config.node_name.clone();
     Hello { version: VERSION, datacenter, cluster: None, node, name }
 }
 
 /// Gets the agent's first certificate. If it gets none, it goes on with that of the last start while that is valid, as it would if
 /// it had not been stopped.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
-    let (config, neighbours) = (&facts.config, Neighbours::default());
+    let config = &facts.config;
+    let neighbours = Neighbours::default();
     let addresses = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
     let mut names = config.join.names();
     // `retry_join` repeats the hosts of `server_addresses`, without their ports.

@@ -15,7 +15,8 @@ pub async fn run(dispatcher: Arc<Dispatcher>) {
         let dispatcher = Arc::clone(&dispatcher);
         tokio::task::spawn_blocking(move || save(&dispatcher))
     };
-    let (host, cache) = (&*dispatcher, &dispatcher.followed);
+    let host = &*dispatcher;
+    let cache = &dispatcher.followed;
     tokio::join!(subscription::run(host, cache), subscription::persist(host, cache, save));
 }
 

@@ -203,7 +203,9 @@ impl Dispatcher {
             self.handle.meter.took(Event::HttpAnswer, took);
         }
         if route.served_by == ServedBy::Agent && call.method != Method::Get {
-            let (method, path, from) = (call.method.as_str(), call.path.as_str(), call.source);
+            let method = call.method.as_str();
+            let path = call.path.as_str();
+            let from = call.source;
             let from = from.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
             if reply.status < 400 {
                 tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
@@ -432,7 +434,8 @@ impl Host for Dispatcher {
         let Some(root) = view.store.signer() else {
             return Attempt::Unserved(Unserved::NotCaughtUp);
         };
-        let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
+        let Certify { service, key } = request;
+        let now = clock::unix_ms() / 1000;
         let config = &self.handle.facts.config;
         let root = intermediate::limited(root, &view.store, now);
         let names = ingress::dns_names(&view.store, config, service);

@@ -63,8 +63,10 @@ pub struct Handle {
 impl Handle {
     /// Reads something out of the agent's present state.
     pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
-        let (view, local) = (self.view.load_full(), self.local.load_full());
-        let (now, unix_ms) = (clock::now(), clock::unix_ms());
+        let view = self.view.load_full();
+        let local = self.local.load_full();
+        let now = clock::now();
+        let unix_ms = clock::unix_ms();
         read(&Context { view: &view, local: &local, facts: &self.facts, now, unix_ms, speaker: &ANYONE })
     }
 

@@ -115,7 +115,8 @@ struct Workers {
 impl Workers {
     fn start(&self, evaluation: Evaluation) {
         let budget = if evaluation.is_update() { &self.update_budget } else { &self.read_budget };
-        let (budget, results) = (budget.clone(), self.results.clone());
+        let budget = budget.clone();
+        let results = self.results.clone();
         self.runtime.spawn(async move {
             let reservation = budget.reserve(evaluation.reservation()).await;
             tokio::task::spawn_blocking(move || {

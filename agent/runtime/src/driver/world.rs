@@ -71,7 +71,8 @@ impl World {
                 let _ = self.handle.mailbox.push(Lane::Consensus, Event::Peer { peer: to, news: News::Unreachable });
             }
             Effect::Envelope { to, address: Some(address), envelope, state } => {
-                let (client, handle) = (Arc::clone(&self.client), Arc::clone(&self.handle));
+                let client = Arc::clone(&self.client);
+                let handle = Arc::clone(&self.handle);
                 match state {
                     Some(store) => drop(task::spawn(client.state(handle, to, address, envelope, store))),
                     None => client.envelope(&handle, to, address, envelope),
@@ -148,7 +149,8 @@ impl World {
     }
 
     fn report(&self, address: SocketAddr, report: &ReplicaReport) {
-        let (client, body) = (Arc::clone(&self.client), rpc::encode(report));
+        let client = Arc::clone(&self.client);
+        let body = rpc::encode(report);
         task::spawn(async move { client.request(address, rpc::REPLICA, body, REPORT_TIMEOUT).await });
     }
 

@@ -91,7 +91,8 @@ impl Server {
             let (stream, _) = listener::next_client(|| listener.accept()).await;
             let Some(permit) = self.admit() else { continue };
             let _ = stream.set_nodelay(true);
-            let (server, tls) = (Arc::clone(&self), tls.clone());
+            let server = Arc::clone(&self);
+            let tls = tls.clone();
             task::spawn(async move {
                 let Some(tls) = tls else { return server.serve(Box::new(stream), permit).await };
                 if let Some((stream, session)) = tls.accept_grpc(stream, server.handshake_timeout).await {

@@ -119,7 +119,8 @@ impl DiscoveryStream {
         self.report(&permissions.may);
         let settings = self.live_settings.load_full();
         if self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings) {
-            (self.permissions, self.settings) = (Some(permissions), settings);
+            self.permissions = Some(permissions);
+            self.settings = settings;
             self.follow()?;
         }
         if self.permits.is_empty() {
@@ -169,7 +170,8 @@ impl DiscoveryStream {
     fn watch(&self, name: String, target: Target, may: May) -> Updates {
         let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
         let values = self.watches.subscribe(&self.token, &resource, Some(may.clone()));
-        let (settings, mut omitted) = (Arc::clone(&self.settings), 0);
+        let settings = Arc::clone(&self.settings);
+        let mut omitted = 0;
         let updates = values.map(move |data| {
             if let Data::Refused(reason) = &data {
                 throttled!(warn, "the xDS target {name:?} waits: {reason}");
@@ -211,7 +213,8 @@ impl Drop for DiscoveryStream {
 impl Permissions {
     async fn of(watches: &Watches, token: &Secret) -> Result<Self, Status> {
         let dispatcher = &*watches.dispatcher;
-        let (secret, view) = (dispatcher.speakers.secret_for(token.reveal()), dispatcher.view());
+        let secret = dispatcher.speakers.secret_for(token.reveal());
+        let view = dispatcher.view();
         let caller = authorize::resolve(dispatcher, &view, &secret).await;
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
         let are_known = caller.is_some() && (view.caught_up || !dispatcher.handle.facts.config.server);

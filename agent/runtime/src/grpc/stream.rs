@@ -173,7 +173,8 @@ impl XdsStream {
     }
 
     fn follow(&mut self) {
-        let (watches, token) = (Arc::clone(&self.watches), self.token.clone());
+        let watches = Arc::clone(&self.watches);
+        let token = self.token.clone();
         let subscribe = move |resource: &_| watches.subscribe(&token, resource, None);
         self.snapshots =
             lictor_mesh::follow_for_envoy(Source::Id(self.proxy.clone().unwrap_or_default()), subscribe).boxed();

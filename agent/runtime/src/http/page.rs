@@ -89,7 +89,8 @@ const SIZE_MAX: u64 = 16 << 20;
 /// What the page must know before it has a token, as attributes of its document. Only the node's name can hold a quote.
 #[must_use]
 pub fn about(config: &Resolved) -> String {
-    let (datacenter, domain) = (&config.datacenter, config.dns_config.domain.trim_end_matches('.'));
+    let datacenter = &config.datacenter;
+    let domain = config.dns_config.domain.trim_end_matches('.');
     let acl = if config.acl.enabled { "on" } else { "" };
     let node = config.node_name.replace('&', "&amp;").replace('"', "&quot;");
     format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)

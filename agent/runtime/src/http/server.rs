@@ -123,7 +123,8 @@ pub async fn serve_tcp(
             continue;
         };
         let _ = stream.set_nodelay(true);
-        let (dispatcher, tls) = (Arc::clone(&dispatcher), tls.clone());
+        let dispatcher = Arc::clone(&dispatcher);
+        let tls = tls.clone();
         task::spawn(async move {
             match tls {
                 None => {
@@ -252,7 +253,8 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     let facts = &dispatcher.handle.facts;
     let (head, body) = request.into_parts();
     let refuse = |reply| {
-        let (method, path) = (Method::parse(head.method.as_str()), head.uri.path());
+        let method = Method::parse(head.method.as_str());
+        let path = head.uri.path();
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
     if let Some(refused) = foreign(&head, dispatcher) {
@@ -260,7 +262,8 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     }
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let (method, known) = (Method::parse(head.method.as_str()), header(header::IF_NONE_MATCH));
+        let method = Method::parse(head.method.as_str());
+        let known = header(header::IF_NONE_MATCH);
         if let Some(reply) =
             Box::pin(page::answer(&facts.config.ui, &page::about(&facts.config), method, head.uri.path(), known)).await
         {
@@ -304,7 +307,8 @@ async fn receive(
     body: Incoming,
     dispatcher: &Dispatcher,
 ) -> Result<(Permit, Option<Incoming>), Reply> {
-    let (kind, facts) = (routes::body(call.method, &call.path), &dispatcher.handle.facts);
+    let kind = routes::body(call.method, &call.path);
+    let facts = &dispatcher.handle.facts;
     if kind == Body::Streamed {
         return Ok((None, Some(body)));
     }

@@ -133,7 +133,8 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
     let (sender, news) = mpsc::channel(ANSWERS_MAX);
     let mut tasks = JoinSet::new();
     for (number, watch) in watches.into_iter().enumerate() {
-        let (dispatcher, sender) = (Arc::clone(dispatcher), sender.clone());
+        let dispatcher = Arc::clone(dispatcher);
+        let sender = sender.clone();
         match watch.shape.is_polled() {
             true => tasks.spawn(poll(dispatcher, number, watch, sender)),
             false => tasks.spawn(follow(dispatcher, number, watch, sender)),

@@ -19,7 +19,8 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the configuration once its advertised address is one that the other members can reach.
 pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> Result<Resolved, String> {
-    let (start, mut rejected) = (clock::now(), None);
+    let start = clock::now();
+    let mut rejected = None;
     loop {
         let address = config.addresses.advertise;
         let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
@@ -44,7 +45,8 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> 
 
 /// `None` if the members cannot be looked up.
 async fn is_usable(config: &Resolved) -> Option<bool> {
-    let (address, mut names) = (config.addresses.advertise, config.join.names());
+    let address = config.addresses.advertise;
+    let mut names = config.join.names();
     names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
     let members = if names.is_empty() {
         config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()

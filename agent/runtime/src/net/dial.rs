@@ -84,7 +84,8 @@ fn interleaved(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
 
 /// The first success. Each attempt starts when another has failed, or after [`ATTEMPT_DELAY`].
 async fn race<C, T, F: Future<Output = io::Result<T>>>(candidates: Vec<C>, attempt: impl Fn(C) -> F) -> io::Result<T> {
-    let (mut waiting, mut running) = (candidates.into_iter(), FuturesUnordered::new());
+    let mut waiting = candidates.into_iter();
+    let mut running = FuturesUnordered::new();
     let mut error = None;
     loop {
         running.extend(waiting.next().map(&attempt));

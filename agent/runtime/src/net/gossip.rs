@@ -114,7 +114,8 @@ pub(crate) async fn serve_in(pool: Pool, listener: TcpListener, handle: Arc<Hand
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         let (stream, _) = listener::next(|| listener.accept()).await;
         handle.meter.count(Figure::TcpAccept, 1);
-        let (handle, answers) = (Arc::clone(&handle), Arc::clone(&answers));
+        let handle = Arc::clone(&handle);
+        let answers = Arc::clone(&answers);
         task::spawn(async move {
             let _ = tokio::time::timeout(TIMEOUT, request(pool, stream, &handle, &answers)).await;
             drop(place);

@@ -73,7 +73,8 @@ pub(crate) async fn discover(
     facts: &Arc<Facts>,
     neighbours: &Neighbours,
 ) -> Result<Vec<String>, String> {
-    let (mut known, mut problems) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut problems = Vec::new();
     for name in names {
         match name.strip_prefix("exec=") {
             None if name.split_whitespace().any(|word| word == "provider=mdns") => {

@@ -106,9 +106,12 @@ impl Resolver {
         if let Some(lookup) = names.running.get(name) {
             return Ok(lookup.clone());
         }
-        let ((sender, lookup), resolver, host) = (watch::channel(None), Arc::clone(self), name.to_owned());
+        let (sender, lookup) = watch::channel(None);
+        let resolver = Arc::clone(self);
+        let host = name.to_owned();
         std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
-            let (_permit, start) = (permit, clock::now());
+            let _permit = permit;
+            let start = clock::now();
             let result = (resolver.system)(&host);
             resolver.names().finish(host, result.is_err() && clock::now().since(start) >= SLOW);
             sender.send_replace(Some(result));

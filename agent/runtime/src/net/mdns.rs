@@ -25,7 +25,9 @@ struct Wanted {
 
 impl Wanted {
     fn read(entry: &str) -> Result<Self, String> {
-        let (mut service, mut domain, mut timeout) = (SERVICE, "local", TIMEOUT);
+        let mut service = SERVICE;
+        let mut domain = "local";
+        let mut timeout = TIMEOUT;
         for word in entry.split_whitespace() {
             match word.split_once('=') {
                 Some(("provider", "mdns")) => {}
@@ -33,8 +35,8 @@ impl Wanted {
                 Some(("domain", name)) => domain = name.trim_matches('.'),
                 Some(("timeout", span)) => timeout = parse_duration(span).map_err(|bad| bad.to_string())?,
                 _ => {
-                    let (entry, name) =
-                        (lictor_base::redact::join_entry(entry), word.split('=').next().unwrap_or_default());
+                    let entry = lictor_base::redact::join_entry(entry);
+                    let name = word.split('=').next().unwrap_or_default();
                     return Err(format!("{entry:?}: {name:?} is not known; write service=, domain= or timeout="));
                 }
             }
@@ -68,7 +70,9 @@ impl Neighbours {
     /// # Errors
     /// A sentence that says why there are none.
     pub async fn find(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, String> {
-        let (wanted, neighbours, facts) = (Wanted::read(entry)?, self.clone(), Arc::clone(facts));
+        let wanted = Wanted::read(entry)?;
+        let neighbours = self.clone();
+        let facts = Arc::clone(facts);
         let found = tokio::task::spawn_blocking(move || neighbours.search(&wanted, &facts)).await;
         found.map_err(|broken| broken.to_string())?.map_err(|error| format!("{entry:?}: {error}"))
     }
@@ -90,7 +94,8 @@ impl Neighbours {
 
     fn search(&self, wanted: &Wanted, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
         let daemon = self.announce(&wanted.service, facts)?;
-        let (mut found, events) = (Vec::new(), daemon.browse(&wanted.service)?);
+        let mut found = Vec::new();
+        let events = daemon.browse(&wanted.service)?;
         let until = crate::os::clock::now() + wanted.timeout;
         let own = SocketAddr::new(facts.config.addresses.advertise, facts.config.ports.serf_lan);
         while let Ok(event) = events.recv_timeout(crate::driver::handle::time_until(until)) {
@@ -117,7 +122,8 @@ impl Neighbours {
 fn own(service: &str, facts: &Facts) -> Result<ServiceInfo, mdns_sd::Error> {
     let host = format!("{}.local.", facts.node_id);
     let properties = [(DATACENTER, facts.config.datacenter.as_str())];
-    let (address, port) = (facts.config.addresses.advertise, facts.config.ports.serf_lan);
+    let address = facts.config.addresses.advertise;
+    let port = facts.config.ports.serf_lan;
     ServiceInfo::new(service, &facts.node_name, &host, address, port, &properties[..])
 }
 

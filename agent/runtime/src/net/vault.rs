@@ -57,7 +57,8 @@ async fn exchange(
     server: &VaultServer,
     request: VaultRequest<'_>,
 ) -> Result<(u16, Bytes), Box<dyn Error + Send + Sync>> {
-    let (mut url, mut settings) = (Url::parse(&format!("{}/v1/{}", server.address, request.path))?, tls(server)?);
+    let mut url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
+    let mut settings = tls(server)?;
     let mut head = Request::builder().header(header::HOST, url.authority()).header("x-vault-request", "true");
     if !server.server_name.is_empty() && url.scheme() == "https" {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);

@@ -61,7 +61,8 @@ impl Wan {
         answers: &Arc<Answers>,
     ) -> Result<(), String> {
         let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
-        let (Self { tcp, udp, config, has_lost_peers }, handle) = (self, &dispatcher.handle);
+        let Self { tcp, udp, config, has_lost_peers } = self;
+        let handle = &dispatcher.handle;
         if has_lost_peers {
             dispatcher.state.federation().lose_peers();
         }

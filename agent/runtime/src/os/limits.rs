@@ -149,7 +149,8 @@ fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
         let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
     }
     if std::os::unix::process::parent_id() == parent {
-        let (error, program) = (cause(&exec(files, &mut command)), command.get_program());
+        let error = cause(&exec(files, &mut command));
+        let program = command.get_program();
         let message = format!("the program {program:?} cannot be run: {error}; check its format and interpreter");
         console::write(LogLevel::Error, &message);
     }

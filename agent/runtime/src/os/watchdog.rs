@@ -30,7 +30,8 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitC
     let grace = Duration::from_millis(arguments.next()?.to_str()?.parse().ok()?);
     // The pipe ends with the sidecar.
     io::copy(&mut io::stdin(), &mut io::sink()).ok()?;
-    let (deadline, mut signal) = (clock::now() + grace, Some(Signal::SIGTERM));
+    let deadline = clock::now() + grace;
+    let mut signal = Some(Signal::SIGTERM);
     while killpg(group, signal).is_ok() && signal != Some(Signal::SIGKILL) {
         std::thread::park_timeout(POLL_INTERVAL);
         signal = (clock::now() >= deadline).then_some(Signal::SIGKILL);

@@ -75,7 +75,8 @@ async fn receive(
     deadline: Instant,
     judge: impl Fn(&[u8]) -> Progress,
 ) -> Result<Result<(), String>, (&'static str, Vec<u8>)> {
-    let (mut stream, mut response) = (stream.take(size_max as u64), Vec::with_capacity(1024));
+    let mut stream = stream.take(size_max as u64);
+    let mut response = Vec::with_capacity(1024);
     for _ in 0..READS_MAX {
         match tokio::time::timeout(deadline.since(clock::now()), stream.read_buf(&mut response)).await {
             Ok(Ok(1..)) => {}

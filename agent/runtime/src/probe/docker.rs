@@ -155,7 +155,9 @@ pub(super) async fn read(
     mut body: impl Body<Data = Bytes, Error = reqwest::Error> + Unpin,
     output_max: usize,
 ) -> Result<Captured, Failed> {
-    let (mut output, mut header, mut left) = (Tail::new(output_max), Vec::with_capacity(HEADER), 0);
+    let mut output = Tail::new(output_max);
+    let mut header = Vec::with_capacity(HEADER);
+    let mut left = 0;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         let mut data = &data[..];

@@ -265,7 +265,8 @@ impl Execution<'_> {
                     Answered::Redirected(next, repeats) => (next, repeats),
                 };
             if !repeats && method != Method::HEAD {
-                (method, ask.body) = (Method::GET, String::new());
+                method = Method::GET;
+                ask.body = String::new();
             }
             follow(&mut url, next, &mut headers);
         }
@@ -299,7 +300,8 @@ async fn answered(mut response: Response, ask: &Ask<'_>) -> Outcome {
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
     let mut body = Tail::new(ask.output_max);
-    let (pattern, mut start) = (ask.pattern.filter(|_| code.is_success()), Vec::new());
+    let pattern = ask.pattern.filter(|_| code.is_success());
+    let mut start = Vec::new();
     let rest = async {
         let mut size = 0;
         while size < BODY_MAX
@@ -318,7 +320,9 @@ async fn answered(mut response: Response, ask: &Ask<'_>) -> Outcome {
     let left = ask.until.since(clock::now()).saturating_sub(SPARE);
     let _whole = timeout(if pattern.is_some() { left } else { left.min(BODY_TIME) }, rest).await;
     if let Some(pattern) = pattern.filter(|pattern| !pattern.matches(&start)) {
-        let (url, pattern, body) = (lictor_base::redact::url(&ask.url), pattern.as_str(), body.finish().text());
+        let url = lictor_base::redact::url(&ask.url);
+        let pattern = pattern.as_str();
+        let body = body.finish().text();
         return Outcome::Failed(format!(
             "HTTP {} {url}: {} {reason}, but the body does not match expect {pattern:?}. Output: {body}",
             ask.method,

@@ -22,7 +22,8 @@ pub fn docker_output(bytes: &[u8]) -> Verdict {
 
 /// A gRPC `HealthCheckResponse`. Without a status it never passes.
 pub fn grpc_health(bytes: &[u8]) -> Verdict {
-    let (headers, mut trailers) = (HeaderMap::new(), HeaderMap::new());
+    let headers = HeaderMap::new();
+    let mut trailers = HeaderMap::new();
     assert!(matches!(http2::judged(&headers, bytes, &trailers), Outcome::Failed(_)));
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
     match http2::judged(&headers, bytes, &trailers) {
@@ -35,7 +36,8 @@ pub fn grpc_health(bytes: &[u8]) -> Verdict {
 pub fn database_response(bytes: &[u8]) -> Verdict {
     let results = ["postgres://db", "redis://db"].map(|url| {
         let database = lictor_local::checks::protocol::Database::parse(url).ok().flatten().expect("a database");
-        let (start, whole) = (database.judge(&bytes[..bytes.len() / 2]), database.judge(bytes));
+        let start = database.judge(&bytes[..bytes.len() / 2]);
+        let whole = database.judge(bytes);
         assert!(start.is_none() || start == whole);
         whole.unwrap_or_else(|| Err("incomplete".to_owned()))
     });

@@ -18,7 +18,8 @@ const ECHO_SIZE: usize = 16;
 impl Execution<'_> {
     pub(super) async fn ping(&self, host: &str, limit: Duration) -> Outcome {
         let ping = async {
-            let (mut echoes, mut problem) = (Vec::new(), io::Error::from(io::ErrorKind::NotFound));
+            let mut echoes = Vec::new();
+            let mut problem = io::Error::from(io::ErrorKind::NotFound);
             for peer in self.allowed(lookup(host, 0, limit).await?, false)?.into_iter().take(ADDRESSES_MAX) {
                 let protocol = Some(if peer.is_ipv4() { Protocol::ICMPV4 } else { Protocol::ICMPV6 });
                 let open = |kind| Socket::new(Domain::for_address(peer), kind, protocol);

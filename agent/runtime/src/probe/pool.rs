@@ -101,7 +101,8 @@ mod tests {
         let pool = Pool::new(6);
         let address = ([127, 0, 0, 1], 443).into();
         let target = |number: usize| Target { address, host: number.to_string(), tls: None };
-        let (start, later) = (Instant::BOOT, Instant::BOOT + Duration::from_secs(60));
+        let start = Instant::BOOT;
+        let later = Instant::BOOT + Duration::from_secs(60);
         (0..=6).for_each(|number| pool.put(target(number / 2), (), start + LIFETIME));
         let takes = [(0, start), (0, start), (0, start), (1, later), (3, start)];
         let found = takes.map(|(number, now)| pool.take(&target(number), now).is_some());

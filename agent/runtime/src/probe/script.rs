@@ -72,7 +72,8 @@ async fn attend(
     let mut buffer = vec![0; 8192];
     let deadline = tokio::time::sleep(limit);
     tokio::pin!(deadline);
-    let (mut open, mut stoppable) = (true, true);
+    let mut open = true;
+    let mut stoppable = true;
     let end = loop {
         tokio::select! {
             read = output.read(&mut buffer), if open => match read {

@@ -308,8 +308,10 @@ fn self_signed(protocol: &str) -> tokio_rustls::TlsAcceptor {
 
 #[tokio::test]
 async fn https_resumes_sessions_without_changing_any_outcome() {
-    let (listener, acceptor) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self_signed("http/1.1"));
-    let (url, prober) = (format!("https://{}/", listener.local_addr().unwrap()), Prober::new(None, None));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let acceptor = self_signed("http/1.1");
+    let url = format!("https://{}/", listener.local_addr().unwrap());
+    let prober = Prober::new(None, None);
     let serve = async || {
         let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.ok()?;
         assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);

@@ -162,7 +162,8 @@ async fn batch_server() -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
 }
 
 async fn answer_batch(body: Incoming) -> Bytes {
-    let (mut requests, mut responses) = (Frames::new(body, CALL_MAX), Vec::new());
+    let mut requests = Frames::new(body, CALL_MAX);
+    let mut responses = Vec::new();
     for position in 0..=u8::MAX {
         let Some(request) = requests.next().await.unwrap() else { break };
         let answered = match rpc::decode::<Forwarded>(&request).unwrap().call.path.as_str() {

@@ -162,7 +162,8 @@ async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, di
                 if waits.len() >= WATCHES_MAX {
                     return;
                 }
-                let (dispatcher, token) = (Arc::clone(&dispatcher), Arc::clone(&token));
+                let dispatcher = Arc::clone(&dispatcher);
+                let token = Arc::clone(&token);
                 waits.spawn(async move { views::changes(&*dispatcher, &part, &token).await });
                 continue;
             }

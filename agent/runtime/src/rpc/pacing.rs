@@ -48,7 +48,8 @@ impl Default for Pacer {
 
 impl Pacer {
     pub(super) fn pace(&self, parts: [Bytes; 2]) -> PacedBody {
-        let (remaining, (sender, slices)) = (parts.iter().map(Bytes::len).sum(), mpsc::unbounded_channel());
+        let remaining = parts.iter().map(Bytes::len).sum();
+        let (sender, slices) = mpsc::unbounded_channel();
         match CLASSES.iter().rposition(|size| remaining >= *size) {
             Some(class) => _ = task::spawn(self.clone().feed(class, parts, sender)),
             None => _ = sender.send(self.slice(parts.concat().into(), None)),

@@ -94,7 +94,9 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         };
         let stopping = stopping.clone();
         dispatcher.handle.meter.count(Figure::RpcAccept, 1);
-        let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
+        let dispatcher = Arc::clone(&dispatcher);
+        let tls = Arc::clone(&tls);
+        let bytes = Arc::clone(&bytes);
         task::spawn(async move {
             connection(stream, dispatcher, &tls, bytes, stopping).await;
             drop(place);

@@ -277,7 +277,8 @@ pub(super) mod tests {
     fn an_identity_is_kept_and_starts_rise() {
         let scratch = Scratch::new("kept");
         let first = DataDir::open(&scratch.0, None).expect("a fresh directory");
-        let (id, starts) = (first.node_id, first.starts);
+        let id = first.node_id;
+        let starts = first.starts;
         let second = DataDir::open(&scratch.0, None).expect_err("it is in use").to_string();
         assert!(second.contains("another agent is running in it"), "{second}");
         drop(first);

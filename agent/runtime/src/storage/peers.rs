@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn only_additions_to_a_long_list_are_delayed() {
-        let (dir, mut writer) = (Scratch::new("delayed"), Writer::default());
+        let dir = Scratch::new("delayed");
+        let mut writer = Writer::default();
         let list = |length| Peers::without_cluster((0..length).map(|port| ([10, 0, 0, 1], port).into()).collect());
         let mut stored_after = |(second, length): (u64, Option<u16>)| {
             writer.update(&dir.0, length.map(list), Instant::BOOT + Duration::from_secs(second)).unwrap();

@@ -33,7 +33,8 @@ pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<Fo
     if !records.is_unwritten() {
         return Ok(Found::new());
     }
-    let (mut writes, mut counts) = (Vec::new(), [0; Folder::ALL.len()]);
+    let mut writes = Vec::new();
+    let mut counts = [0; Folder::ALL.len()];
     for (folder, count) in Folder::ALL.into_iter().zip(&mut counts) {
         for path in files(&data_dir.join(folder.path()))? {
             let mut content = Vec::new();

@@ -102,7 +102,9 @@ impl Audit {
     }
 
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
-        let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), log::truncated(path.to_owned()));
+        let time = rfc3339(clock::unix_ms());
+        let method = method.as_str();
+        let path = log::truncated(path.to_owned());
         Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
     }
 }

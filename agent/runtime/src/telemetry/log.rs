@@ -174,7 +174,8 @@ pub fn start_on_stderr(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), S
 }
 
 fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
-    let (level, json) = (config.level, config.json);
+    let level = config.level;
+    let json = config.json;
     if json {
         console::use_json();
     }

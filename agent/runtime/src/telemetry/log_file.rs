@@ -55,7 +55,8 @@ impl LogFile {
     pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
         if self.is_over() {
             // A failed attempt is repeated only after another full file's worth of lines, not for each line.
-            (self.bytes, self.since) = (0, clock::now());
+            self.bytes = 0;
+            self.since = clock::now();
             if let Ok(file) = begin(&self.folder, &self.start, &self.ending) {
                 self.file = file;
                 self.forget_old();

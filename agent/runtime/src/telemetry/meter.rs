@@ -545,7 +545,9 @@ mod tests {
     #[test]
     fn an_interval_ends_and_the_total_goes_on() {
         let meter = Meter::default();
-        let (view, local, facts) = (View::default(), LocalView::default(), crate::test_facts());
+        let view = View::default();
+        let local = LocalView::default();
+        let facts = crate::test_facts();
         let context =
             &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
         let kv = ROUTES.iter().find(|route| route.pattern.template() == "/v1/kv/{key}").expect("a route");
@@ -581,7 +583,9 @@ mod tests {
     #[test]
     fn waiting_reads_are_a_gauge() {
         let meter = Meter::default();
-        let (view, local, facts) = (View::default(), LocalView::default(), crate::test_facts());
+        let view = View::default();
+        let local = LocalView::default();
+        let facts = crate::test_facts();
         let context =
             &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
         let waiting = || {

@@ -29,7 +29,8 @@ impl Recorder {
         let raise = |sum: &AtomicU64, by: f64| {
             let _ = sum.fetch_update(Relaxed, Relaxed, |bits| Some((f64::from_bits(bits) + by).to_bits()));
         };
-        let (times, bits) = (count as f64, value.to_bits());
+        let times = count as f64;
+        let bits = value.to_bits();
         self.count.fetch_add(count, Relaxed);
         raise(&self.sum, value * times);
         raise(&self.squares, value * value * times);

@@ -105,7 +105,8 @@ pub async fn run(handle: Arc<Handle>) {
     let mut told = None;
     while !sinks.is_empty() {
         tokio::time::sleep(PERIOD).await;
-        let (measured, telemetry) = (Arc::clone(&handle), handle.telemetry.load_full());
+        let measured = Arc::clone(&handle);
+        let telemetry = handle.telemetry.load_full();
         let report = move || measured.survey(|context| measured.meter.unsent(context));
         // Gauges of a large catalog take a while.
         let Ok(report) = tokio::task::spawn_blocking(report).await else { return };

@@ -104,7 +104,8 @@ impl Parts {
         if let Some(lacking) = &config.incomplete {
             return Err(TlsError::Incomplete(lacking.clone()));
         }
-        let (https, rpc) = (Found::read(&config.https)?, Found::read(&config.rpc)?);
+        let https = Found::read(&config.https)?;
+        let rpc = Found::read(&config.rpc)?;
         Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), given: None })
     }
 
@@ -212,7 +213,8 @@ impl Parts {
     }
 
     fn to_servers(&self, verify_name: bool) -> Result<Option<ToServers>, TlsError> {
-        let (face, required) = (&self.config.rpc, self.config.verify_outgoing || self.config.auto_encrypt.take);
+        let face = &self.config.rpc;
+        let required = self.config.verify_outgoing || self.config.auto_encrypt.take;
         if !face.has_authorities() && !self.config.auto_encrypt.take {
             return Ok(None);
         }

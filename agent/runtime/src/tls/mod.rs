@@ -92,7 +92,8 @@ impl Tls {
         }
         self.change(|parts| {
             // These are in no file.
-            (read.roots, read.given) = (std::mem::take(&mut parts.roots), parts.given.take());
+            read.roots = std::mem::take(&mut parts.roots);
+            read.given = parts.given.take();
             read.grpc = parts.grpc.take();
             *parts = read;
         })
@@ -152,7 +153,8 @@ impl Tls {
     #[doc(hidden)]
     #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
-        let (parts, now) = (self.parts(), clock::unix_ms() / 1000);
+        let parts = self.parts();
+        let now = clock::unix_ms() / 1000;
         let problems = parts.invalid(now).chain(parts.waning(now)).chain(parts.authority_expiry(now));
         let condition = |problem: TlsError| match problem {
             TlsError::Waning { .. } | TlsError::AuthorityExpiring { .. } => {
@@ -191,7 +193,8 @@ impl Tls {
         stream: TcpStream,
         within: Duration,
     ) -> Option<(TlsStream<TcpStream>, Session)> {
-        let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
+        let faces = self.faces.load_full();
+        let peer = stream.peer_addr().ok()?;
         let begun = begin(faces.https.as_ref()?, stream, within).await;
         let stream = begun.inspect_err(|error| throttled!(debug, "no TLS with {peer}: {}", explain(error))).ok()?;
         let session = Session::new(Port::Https, faces, Some(stream.get_ref().1));
@@ -204,7 +207,8 @@ impl Tls {
         stream: TcpStream,
         within: Duration,
     ) -> Option<(TlsStream<TcpStream>, Session)> {
-        let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
+        let faces = self.faces.load_full();
+        let peer = stream.peer_addr().ok()?;
         let Some(acceptor) = &faces.grpc else {
             throttled!(warn, "{peer} connects to ports.grpc_tls, which has no certificate: set tls.grpc.cert_file");
             return None;

@@ -85,7 +85,8 @@ pub(crate) struct Balancer<T> {
 impl<T> Balancer<T> {
     /// `slow_start` applies to instances without a ramp-up time of their own.
     pub(crate) fn new(slow_start: Duration, rng: Rng) -> Self {
-        let (members, candidates) = (Vec::new(), Vec::new());
+        let members = Vec::new();
+        let candidates = Vec::new();
         Self {
             members,
             next_id: 0,

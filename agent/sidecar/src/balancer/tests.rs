@@ -140,7 +140,8 @@ fn the_own_zone_comes_first_and_ejected_instances_last() {
     assert_eq!(shares[2] + shares[3], 0.0);
 
     simulation.run(1000, 1, |port| (port != 0).then_some(MS));
-    let (mut tried, mut order) = (Vec::new(), Vec::new());
+    let mut tried = Vec::new();
+    let mut order = Vec::new();
     while let Some((id, &port)) = simulation.balancer.pick(simulation.now, &tried) {
         tried.push(id);
         order.push(port);

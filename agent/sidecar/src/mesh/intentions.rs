@@ -36,8 +36,8 @@ impl Rule {
             return Self::Fixed(decide(&intention.action));
         }
         let permissions = intention.permissions.iter().map(|permission| {
-            let (matcher, decision) =
-                (Matcher::of_permission(permission.http.clone().unwrap_or_default())?, decide(&permission.action));
+            let matcher = Matcher::of_permission(permission.http.clone().unwrap_or_default())?;
+            let decision = decide(&permission.action);
             Ok((if decision.is_ok() { matcher } else { matcher.in_any_line() }, decision))
         });
         permissions

@@ -226,7 +226,8 @@ impl<'a> Listeners<'a> {
     }
 
     fn exposed_handler(&mut self, listen: SocketAddr, registration: &Registration, exposed: &ExposedPath) -> Handler {
-        let (path, clients) = (&exposed.definition, exposed.clients.clone());
+        let path = &exposed.definition;
+        let clients = exposed.clients.clone();
         let exposed = match self.listeners.get(&listen).map(|listener| &listener.handler) {
             Some(Handler::Exposed(exposed)) => Arc::clone(exposed),
             _ => Arc::default(),

@@ -32,7 +32,8 @@ pub(super) struct Outbound {
 impl Outbound {
     pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, buffers: Arc<Semaphore>) {
         let config = self.config.load_full();
-        let (is_http, stream) = (config.is_http, Stream::plain(socket));
+        let is_http = config.is_http;
+        let stream = Stream::plain(socket);
         let target = if is_http {
             None
         } else {

@@ -87,9 +87,12 @@ impl RouteTable {
 impl Route {
     fn new(chain: &Chain, route: &ChainRoute, seed: u32) -> Result<Self, String> {
         let node = |key: &str| chain.nodes.get(key).ok_or_else(|| format!("the chain has no node {key:?}"));
-        let (any, settings) = (HttpMatch::default(), route.definition.destination.clone().unwrap_or_default());
+        let any = HttpMatch::default();
+        let settings = route.definition.destination.clone().unwrap_or_default();
         let matcher = Matcher::of_route(route.definition.http().unwrap_or(&any)).map_err(|error| error.to_string())?;
-        let (next, mut destinations, mut weight_end) = (node(&route.next_node)?, Vec::new(), 0);
+        let next = node(&route.next_node)?;
+        let mut destinations = Vec::new();
+        let mut weight_end = 0;
         if next.splits.is_empty() {
             destinations.push(Destination::new(chain, next, &settings, &Split::default(), 1)?);
         }

@@ -35,7 +35,8 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
         datacenter: None,
     };
     let mut chains = watch(agent, resource.clone());
-    let (mut current, mut snapshots) = (None, stream::pending().boxed_local());
+    let mut current = None;
+    let mut snapshots = stream::pending().boxed_local();
     let next = stream::poll_fn(move |context| {
         while let Poll::Ready(Some(data)) = chains.poll_next_unpin(context) {
             let chain = match data {

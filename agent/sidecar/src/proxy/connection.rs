@@ -82,7 +82,8 @@ async fn serve_http2(client: Socket, router: Arc<dyn Router>) {
 /// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
 async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphore) -> Option<Socket> {
     let permit = buffers.try_acquire().ok();
-    let (activity, address) = (Arc::clone(&client.activity), client.address);
+    let activity = Arc::clone(&client.activity);
+    let address = client.address;
     if let Some(escaped) = escape_target(&client.unread) {
         client.unread = escaped.into();
     }

@@ -156,7 +156,8 @@ impl Endpoint {
 
     /// One HTTP/2 connection stays open.
     pub(super) fn close_idle(&self) {
-        let (now, mut pool) = (clock::now(), self.pool());
+        let now = clock::now();
+        let mut pool = self.pool();
         let limit = if self.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
         pool.idle.retain(|(sender, since, _)| !sender.is_closed() && now.since(*since) < limit);
         let mut is_first = true;
@@ -196,7 +197,8 @@ impl Endpoint {
     }
 
     async fn open_http2(&self) -> io::Result<Sender> {
-        let (started, mut failure) = (clock::now(), self.opening.lock().await);
+        let started = clock::now();
+        let mut failure = self.opening.lock().await;
         if let Some(sender) = self.reuse(Version::HTTP_2, false) {
             return Ok(sender);
         }

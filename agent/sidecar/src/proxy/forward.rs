@@ -138,7 +138,8 @@ pub(super) async fn forward(
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
-    let (upstream, handling) = (&mut upstream, handling.as_deref().unwrap_or(&PLAIN));
+    let upstream = &mut upstream;
+    let handling = handling.as_deref().unwrap_or(&PLAIN);
     let body = Source { incoming: body, version: head.version };
     if let Some(version) = handling.version {
         headers::convert_request(&mut head, version, router.service());
@@ -193,7 +194,9 @@ async fn balance(
     mut upgrade: Option<OnUpgrade>,
 ) -> Result<Response<Body>, Failure> {
     let mut lease = upstream.pick()?;
-    let (mut tried, mut attempts, mut sends) = (Vec::new(), 0, 0);
+    let mut tried = Vec::new();
+    let mut attempts = 0;
+    let mut sends = 0;
     let limit = match handling.timeout {
         Some(length) => TimeLimit { length, since: Some(clock::now()) },
         None if !upstream.options.limits_grpc
@@ -208,7 +211,8 @@ async fn balance(
     let sends_max = retries.map_or(SENDS_MAX, |retries| retries.count.saturating_add(1));
     loop {
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
-        let (id, copy) = (lease.id, is_repeatable.then(|| copy_of(&request)).flatten());
+        let id = lease.id;
+        let copy = is_repeatable.then(|| copy_of(&request)).flatten();
         let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit).await;
         let is_transient = match (&result, retries) {
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
@@ -237,7 +241,8 @@ async fn balance(
             tried.clear();
         }
         let next = (attempts < ATTEMPTS_MAX).then(|| upstream.retry(&tried, delivery)).flatten().or_else(|| {
-            (tried, attempts) = (Vec::new(), 0);
+            tried = Vec::new();
+            attempts = 0;
             match result {
                 Err(Failure::Connect(_)) => fallbacks.abandon(upstream),
                 _ if is_exhausted => fallbacks.advance(upstream),
@@ -317,7 +322,8 @@ async fn attempt(
             return Attempt { result: Err(failure), unsent: None, reused };
         }
     };
-    let (address, is_refused) = (lease.endpoint.address.clone(), is_refusal(&error));
+    let address = lease.endpoint.address.clone();
+    let is_refused = is_refusal(&error);
     if reused && reset_reason(&error) == Some(h2::Reason::REFUSED_STREAM) {
         lease.report(|_| Outcome::Error);
     } else if error.is_user() || (reused && (is_refused || unsent.is_some())) {

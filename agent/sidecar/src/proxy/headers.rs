@@ -93,7 +93,8 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
     if std::mem::replace(&mut head.version, version) == version {
         return;
     }
-    let (headers, mut uri) = (&mut head.headers, std::mem::take(&mut head.uri).into_parts());
+    let headers = &mut head.headers;
+    let mut uri = std::mem::take(&mut head.uri).into_parts();
     uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
     if version == Version::HTTP_2 {
         let given = headers.remove(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());

@@ -85,7 +85,8 @@ impl Proxy {
     pub(crate) fn bind(settings: &Settings, options: Options) -> Result<Self, Error> {
         let started = threads::start().and_then(|first| Ok((first, Workers::start(settings.threads)?)));
         let ((runtime, stop), workers) = started.map_err(Error::system("start the proxy's threads"))?;
-        let (mut upstreams, mut listeners) = (Vec::new(), Vec::new());
+        let mut upstreams = Vec::new();
+        let mut listeners = Vec::new();
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
             let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings)));

@@ -18,8 +18,10 @@ pub(super) async fn relay(
     mut b: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
 ) -> Outcome {
-    let (mut forward, mut backward) = (Direction::default(), Direction::default());
-    let (started, mut outcome) = (clock::now(), None);
+    let mut forward = Direction::default();
+    let mut backward = Direction::default();
+    let started = clock::now();
+    let mut outcome = None;
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
         let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]

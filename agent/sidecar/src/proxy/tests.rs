@@ -161,13 +161,15 @@ async fn only_an_idempotent_request_is_repeated_once_it_was_sent() {
     const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
     const TRUNCATED: &str = "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\ntruncated";
     for (script, status) in [(&[][..], "502"), (&[UNAVAILABLE], "503"), (&[TRUNCATED], "502")] {
-        let ((bad, _), (good, requests)) = (scripted(script), scripted(&[OK]));
+        let (bad, _) = scripted(script);
+        let (good, requests) = scripted(&[OK]);
         let response = exchange(&mut connect(Protocol::Http, &[bad, good]).await, POST).await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
         assert!(requests.lock().unwrap().is_empty());
         assert_eq!(exchange(&mut connect(Protocol::Http, &[bad, good]).await, GET).await, OK);
     }
-    let ((_socket, dead), (good, _)) = (refusing(), scripted(&[OK]));
+    let (_socket, dead) = refusing();
+    let (good, _) = scripted(&[OK]);
     assert_eq!(exchange(&mut connect(Protocol::Http, &[dead, good]).await, POST).await, OK);
 }
 
@@ -175,7 +177,8 @@ async fn only_an_idempotent_request_is_repeated_once_it_was_sent() {
 async fn a_503_of_the_last_instance_is_repeated_at_the_failover_target_if_it_can_be() {
     const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
     for (request, status, repeats) in [(GET, "200", 1), (POST, "503", 0)] {
-        let ((local, _), (remote, requests)) = (scripted(&[UNAVAILABLE]), scripted(&[OK]));
+        let (local, _) = scripted(&[UNAVAILABLE]);
+        let (remote, requests) = scripted(&[OK]);
         let (listener, listen) = loopback();
         let targets = [local, remote].map(|instance| upstream(Protocol::Http, listen, &[instance]));
         tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(targets.into())), Arc::default(), 0));
@@ -291,7 +294,8 @@ async fn grpc_call(instances: &[SocketAddr]) -> Response<Incoming> {
 fn holding_instance(streams_max: u32) -> SocketAddr {
     instance(move |stream| async move {
         let handshake = h2::server::Builder::new().max_concurrent_streams(streams_max).handshake::<_, Bytes>(stream);
-        let (mut connection, mut streams) = (handshake.await.unwrap(), Vec::new());
+        let mut connection = handshake.await.unwrap();
+        let mut streams = Vec::new();
         while let Some(Ok((request, mut respond))) = connection.accept().await {
             streams.push((request, respond.send_response(Response::new(()), false)));
         }
@@ -301,7 +305,8 @@ fn holding_instance(streams_max: u32) -> SocketAddr {
 #[tokio::test]
 async fn open_and_unread_streams_do_not_hold_up_others() {
     let address = holding_instance(7);
-    let (mut client, mut responses) = (http2_client(&[address]).await, Vec::new());
+    let mut client = http2_client(&[address]).await;
+    let mut responses = Vec::new();
     for size in [1; 250].into_iter().chain([1 << 20; 8]) {
         let response = client.send_request(grpc_request(vec![0; size]));
         responses.push(tokio::time::timeout(Duration::from_secs(30), response).await.unwrap().unwrap());

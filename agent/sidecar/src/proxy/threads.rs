@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 pub(super) fn start() -> io::Result<(Handle, oneshot::Sender<()>)> {
     // Only host names of instances need blocking threads.
     let runtime = Builder::new_current_thread().max_blocking_threads(16).thread_name("proxy").enable_all().build()?;
-    let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+    let handle = runtime.handle().clone();
+    let (stop, stopped) = oneshot::channel();
     std::thread::Builder::new().name("proxy".to_owned()).spawn(move || runtime.block_on(stopped))?;
     Ok((handle, stop))
 }

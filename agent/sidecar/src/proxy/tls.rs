@@ -138,7 +138,8 @@ impl Credentials {
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions).ok().map(|builder| {
                 let builder = builder.with_client_cert_verifier(Arc::new(ClientTrust { store, optional: false }));
                 let mut tcp = builder.with_cert_resolver(leaf);
-                (tcp.session_storage, tcp.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+                tcp.session_storage = Arc::new(NoServerSessionStorage {});
+                tcp.send_tls13_tickets = 0;
                 let mut http = tcp.clone();
                 http.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
                 [tcp, http].map(|config| TlsAcceptor::from(Arc::new(config)))

@@ -68,7 +68,8 @@ impl Model {
                 Write::Vote { record, .. } => self.vote = Some(record.clone()),
                 Write::Install(snapshot) => {
                     self.log.clear();
-                    (self.installed, self.compacted) = (snapshot.index.0, snapshot.index.0);
+                    self.installed = snapshot.index.0;
+                    self.compacted = snapshot.index.0;
                 }
                 Write::Compact(snapshot) => self.compacted = snapshot.index.0,
                 _ => {}
@@ -91,7 +92,8 @@ impl Model {
         let append = |rng: &mut Rng, after: u64| {
             // Some are larger than a segment.
             let bytes_max = [20_000, 2000, 2000, 100, 100, 100][rng.below(6) as usize];
-            let (count, bytes) = (1 + rng.below(3), rng.below(bytes_max));
+            let count = 1 + rng.below(3);
+            let bytes = rng.below(bytes_max);
             Write::Append((after + 1..=after + count).map(|index| (index, record(rng, bytes))).collect())
         };
         let vote = Write::Vote { record: record(rng, 20), guard: rng.below(6) == 0 };
@@ -110,7 +112,8 @@ impl Model {
 /// Writes until a fault ends the store. Returns every state that it may have then.
 fn write_until_fault(disk: &ByteDisk, mut store: LogStore, mut model: Model, rng: &mut Rng) -> Vec<Model> {
     let mut possible = vec![model.clone()];
-    let (fault_at, fault) = (rng.below(20), rng.below(5));
+    let fault_at = rng.below(20);
+    let fault = rng.below(5);
     for round in 0..40 {
         match fault {
             _ if round != fault_at => {}
@@ -147,7 +150,8 @@ fn write_until_fault(disk: &ByteDisk, mut store: LogStore, mut model: Model, rng
 fn synced_batches_survive_torn_writes_failed_syncs_and_full_disks() {
     let mut segments_removed = 0;
     for seed in 0..60 {
-        let (disk, mut rng) = (ByteDisk::default(), Rng::new(seed));
+        let disk = ByteDisk::default();
+        let mut rng = Rng::new(seed);
         let mut possible = vec![Model::default()];
         for life in 0..8 {
             if life > 0 && rng.below(4) == 0 {
@@ -171,7 +175,8 @@ fn synced_batches_survive_torn_writes_failed_syncs_and_full_disks() {
 
 /// A store of format 1 with a snapshot, a log and a vote.
 fn unmigrated(rng: &mut Rng) -> (ByteDisk, LogStore, Model) {
-    let (disk, mut model) = (ByteDisk::default(), Model::default());
+    let disk = ByteDisk::default();
+    let mut model = Model::default();
     let (mut store, _) = open(&disk).unwrap();
     let records = (5..25).map(|index| (index, record(rng, 100))).collect();
     let batch = [Write::Install(snapshot(4)), Write::Append(records), Write::Vote { record: "v".into(), guard: true }];

@@ -35,7 +35,8 @@ pub(super) fn full_disk(storm: &mut Storm) -> bool {
     storm.note(format!("all is repaired, then the disk of leader {leader} is full"));
     let servers = storm.machines(true);
     let world = &mut storm.world;
-    let (first, index) = (world.history.len(), world.process(leader).map_or(1, |process| process.view.applied.0));
+    let first = world.history.len();
+    let index = world.process(leader).map_or(1, |process| process.view.applied.0);
     for server in servers {
         world.wait(server, "watched", index, 60_000);
     }

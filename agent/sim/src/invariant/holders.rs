@@ -47,7 +47,8 @@ struct Agreed {
 
 impl Agreed {
     fn of(storm: &Storm) -> Result<Self, String> {
-        let (mut found, mut store) = (Self::default(), Store::default());
+        let mut found = Self::default();
+        let mut store = Store::default();
         for agreed in &storm.world.logs.commands {
             let entry = Entry { time_ms: agreed.time_ms, id: 0, command: agreed.command.clone() };
             let outcome = store.apply(Index(agreed.index), &entry).outcome;
@@ -110,7 +111,8 @@ fn alone(storm: &Storm, agreed: &Agreed) -> Result<(), String> {
     for (at, first) in beliefs.iter().enumerate() {
         let later = beliefs[at + 1..].iter().take_while(|other| other.key == first.key && other.from < first.until);
         if let Some(second) = later.into_iter().find(|other| other.session != first.session) {
-            let (from, until) = (Instant(first.from), Instant(first.until));
+            let from = Instant(first.from);
+            let until = Instant(first.until);
             return Err(format!(
                 "{} was held by {} from {from:?} to {until:?}, and by {} from {:?}",
                 first.key,

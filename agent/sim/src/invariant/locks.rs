@@ -39,7 +39,8 @@ struct Replay {
 
 impl Replay {
     fn entry(&mut self, agreed: &Agreed) -> Result<(), String> {
-        let (now, command) = (agreed.time_ms, &agreed.command);
+        let now = agreed.time_ms;
+        let command = &agreed.command;
         if now < self.time_ms {
             return Err(format!("log time fell from {} to {now}", self.time_ms));
         }

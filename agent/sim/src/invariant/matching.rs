@@ -9,7 +9,8 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
     for (node, place) in &storm.world.logs.appended {
         let (first, chain) = *chains.entry((place.term, place.index)).or_insert((*node, place.chain));
         if chain != place.chain {
-            let (index, term) = (place.index, place.term);
+            let index = place.index;
+            let term = place.term;
             return Err(format!(
                 "the logs of nodes {first} and {node} differ below their record {index} of epoch {term}"
             ));

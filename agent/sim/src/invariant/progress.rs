@@ -3,7 +3,8 @@
 use crate::{Ended, Kind, Storm};
 
 pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let (mut writes, mut acked) = (0, 0);
+    let mut writes = 0;
+    let mut acked = 0;
     for (at, op) in storm.world.history.iter().enumerate() {
         if !matches!(op.kind, Kind::Put { .. } | Kind::Cas { .. } | Kind::Delete { .. } | Kind::Get { .. }) {
             continue;

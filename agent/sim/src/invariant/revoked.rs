@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 const ALLOWANCE: u64 = 200 * MS;
 
 pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let (discovery, mut timelines) = (&storm.world.discovery, BTreeMap::new());
+    let discovery = &storm.world.discovery;
+    let mut timelines = BTreeMap::new();
     for probe in &discovery.probes {
         let Some((ended, ProbeResult::Token { token, target, status })) = &probe.ended else { continue };
         let accessor = token.accessor();

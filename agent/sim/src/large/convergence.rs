@@ -52,7 +52,8 @@ pub(super) fn catalogs(cluster: &Cluster) -> Result<(), String> {
 /// The catalogs are right, and every client agent is subscribed to its upstream, which a leader confirmed after `since`.
 pub(super) fn served(cluster: &Cluster, since: u64) -> Result<(), String> {
     catalogs(cluster)?;
-    let (store, now) = (leader_store(cluster)?, cluster.world.now);
+    let store = leader_store(cluster)?;
+    let now = cluster.world.now;
     for (at, node, process) in running(cluster).filter(|(_, node, _)| !node.server) {
         let upstream = cluster.upstream(at);
         let held = process.desk.state.cache().lock().get(&Scope::Service(upstream.clone()), node.local_now(now));

@@ -117,7 +117,8 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, mut report: impl FnMu
 fn measure(cluster: &mut Cluster, scenario: Scenario) -> Result<Measurement, String> {
     cluster.world.run_to(cluster.world.now.next_multiple_of(SECOND));
     cluster.world.traffic.clear();
-    let (begun, first) = (cluster.world.now, cluster.world.logs.commands.len());
+    let begun = cluster.world.now;
+    let first = cluster.world.logs.commands.len();
     scenario.play(cluster)?;
     cluster.wait(|cluster| convergence::served(cluster, begun))?;
     let served = Duration::from_nanos(cluster.world.now - begun);

@@ -77,7 +77,9 @@ fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
 /// Describes the violations of a run, and how to replay it.
 fn told(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> String {
     let violations: Vec<String> = violations.iter().map(|(name, words)| format!("{name}: {words}")).collect();
-    let (name, violations, plan) = (bug.name(), violations.join("\n  "), plan.join("\n  "));
+    let name = bug.name();
+    let violations = violations.join("\n  ");
+    let plan = plan.join("\n  ");
     let replay = replay::command(seed, "bugs::");
     format!(
         "seed {seed} with {name}, trace {trace:016x}:\n  {violations}\n  {plan}\nreplay: LICTOR_BUG={name} {replay}"

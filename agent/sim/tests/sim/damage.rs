@@ -45,7 +45,8 @@ fn cluster(seed: u64, bug: Option<Bug>) -> World {
 fn scenario(seed: u64, bug: Option<Bug>) -> Scenario {
     let mut world = cluster(seed, bug);
     let leader = world.leader().expect("a leader");
-    let (victim, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    let victim = (leader + 1) % 3;
+    let behind = (leader + 2) % 3;
     world.crash(behind, false);
     let copy = world.nodes[victim].disk.copy();
     write(&mut world, leader, KEY);

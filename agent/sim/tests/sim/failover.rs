@@ -64,7 +64,8 @@ fn restart(world: &mut World, node: usize, multiplier: u32) {
 fn a_leader_with_a_full_or_stalled_disk_is_replaced_and_rejoins() {
     replay::each(4, "failover::a_leader_with", |seed| {
         let (mut world, leader, [follower, _]) = cluster(seed, if seed > 2 { 10 } else { 1 });
-        let (disk, failed) = (world.nodes[leader].disk.clone(), world.now);
+        let disk = world.nodes[leader].disk.clone();
+        let failed = world.now;
         if seed % 2 == 0 {
             disk.fill(true)
         } else {
@@ -106,7 +107,8 @@ fn a_leader_without_a_successor_serves_reads_and_names_its_disk() {
     replay::each(3, "failover::a_leader_without", |seed| {
         let servers = 1 + seed as usize % 3;
         let mut world = settled(Setup::new(replay::algorithm(), seed, servers, 1));
-        let (leader, client) = (world.leader().expect("a leader"), servers);
+        let leader = world.leader().expect("a leader");
+        let client = servers;
         assert_eq!(put(&mut world, client, "old"), "true");
         for full in [leader, (leader + 2) % servers] {
             world.nodes[full].disk.fill(true);
@@ -143,7 +145,8 @@ fn blocking_queries_leave_a_leader_that_is_cut_off() {
         let (mut world, leader, followers) = cluster(seed, 1);
         let nodes = [followers[0], followers[1], CLIENT];
         let queries = ["", "consistent", "stale"].map(|mode| watch(&mut world, &nodes, mode)).concat();
-        let (direct, short) = (watch(&mut world, &[leader], ""), watch(&mut world, &nodes, "wait=16s"));
+        let direct = watch(&mut world, &[leader], "");
+        let short = watch(&mut world, &nodes, "wait=16s");
         world.run(10 * SECOND);
         world.net.partition(&[&[leader], &followers]);
         let pending = world.put(leader, "other", "pending");

@@ -58,7 +58,8 @@ fn an_agent_that_can_only_send_is_written_as_failed_once() {
 fn a_restarted_agent_finds_the_one_remembered_member_that_still_runs() {
     replay::each(2, "large", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 1, 15));
-        let (survivor, restarted) = (14, 15);
+        let survivor = 14;
+        let restarted = 15;
         for node in (0..16).filter(|node| *node != survivor) {
             // Without a server that ought to run, the agent has no `retry_join`.
             world.nodes[node].wanted = node == restarted;

@@ -36,7 +36,8 @@ fn a_leader_that_leaves_leaves_no_gap() {
     replay::each(6, "leave", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
         let leader = world.leader().expect("it leads");
-        let (from, begun) = (world.history.len(), world.now);
+        let from = world.history.len();
+        let begun = world.now;
         for n in 0..400 {
             if n == 50 {
                 world.call(leader, Method::Put, "/v1/agent/leave", "");
@@ -179,7 +180,9 @@ fn the_staler_survivor_refuses_and_the_fresher_recovers() {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 5, 0));
         let leader = world.leader().expect("it leads");
         let others: Vec<usize> = (0..5).filter(|at| *at != leader).collect();
-        let (stale, fresh, lost) = (others[0], others[1], [leader, others[2], others[3]]);
+        let stale = others[0];
+        let fresh = others[1];
+        let lost = [leader, others[2], others[3]];
         // The server that lags does not receive the last writes.
         let rest: Vec<usize> = (0..5).filter(|at| *at != stale).collect();
         world.net.partition(&[&[stale], &rest]);

@@ -50,7 +50,8 @@ fn an_exact_ttl_is_kept_to_a_tenth() {
         let setup = Setup { session_ttl_exact: exact, drift: 0, ..Setup::new(replay::algorithm(), 7, 3, 1) };
         let mut world = settled(setup);
         let body = r#"{"TTL":"10s","NodeChecks":[]}"#;
-        let (asked, kept) = (world.now, opened(&mut world, 3, body));
+        let asked = world.now;
+        let kept = opened(&mut world, 3, body);
         let ended = gone(&mut world, kept, 60 * SECOND).expect("it ends");
         assert!((least..most).contains(&(ended - asked)), "exact: {exact}: after {} ms", (ended - asked) / MS);
         // The TTL starts again with each renewal.
@@ -87,7 +88,8 @@ fn no_election_shortens_a_session() {
             world.run(2 * SECOND);
         }
         let ended = gone(&mut world, session, 60 * SECOND).expect("it ends");
-        let (lived, least) = (ended - begun, 10 * SECOND);
+        let lived = ended - begun;
+        let least = 10 * SECOND;
         assert!((least..least + lost + SECOND).contains(&lived), "{} ms, of which {} are lost", lived / MS, lost / MS);
     });
 }

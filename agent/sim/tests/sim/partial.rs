@@ -55,7 +55,8 @@ fn check(name: &str, cut: Cut, going_on: &[Algorithm]) {
     for algorithm in Algorithm::ALL {
         let mut pauses: Vec<u64> = seeds.iter().filter_map(|seed| pause(algorithm, *seed, cut)).collect();
         pauses.sort_unstable();
-        let (median, longest) = (pauses.get(pauses.len() / 2), pauses.last());
+        let median = pauses.get(pauses.len() / 2);
+        let longest = pauses.last();
         println!(
             "{name}, {algorithm}: {} of {} go on; median {median:?}, longest {longest:?} ms",
             pauses.len(),

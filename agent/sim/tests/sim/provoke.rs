@@ -80,7 +80,8 @@ pub(crate) fn restless_elections(seed: u64, bug: Option<Bug>) -> Ran {
     let servers = if seed.is_multiple_of(2) { 5 } else { 3 };
     let mut scene = Scene::new(setup(seed, servers, 0, bug));
     for _ in 0..160 {
-        let (from, to) = (scene.below(servers), scene.below(servers));
+        let from = scene.below(servers);
+        let to = scene.below(servers);
         match scene.rng.below(4) {
             0 => {
                 let at = scene.below(servers);
@@ -135,7 +136,8 @@ pub(crate) fn power_cut_after_a_vote(seed: u64, bug: Option<Bug>) -> Ran {
         scene.world.net.partition(&[&[new], &[old, voter]]);
         scene.world.crash(voter, true);
         scene.world.start(voter);
-        let (before, epoch) = (status(&scene.world, old), status(&scene.world, new).epoch);
+        let before = status(&scene.world, old);
+        let epoch = status(&scene.world, new).epoch;
         scene.write(old);
         scene.world.run(4 * SECOND);
         let after = status(&scene.world, old);
@@ -179,7 +181,8 @@ pub(crate) fn restart_inside_a_lease(seed: u64, bug: Option<Bug>) -> Ran {
     for _ in 0..4 {
         let Some(leader) = scene.world.leader() else { break };
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-        let (rival, third) = (others[0], others[1]);
+        let rival = others[0];
+        let third = others[1];
         scene.note(format!("leader {leader} and server {rival} do not hear each other"));
         scene.world.net.partition(&[&[leader], &[rival]]);
         let pause = 1_500 * MS + scene.rng.below(SECOND);
@@ -254,7 +257,8 @@ pub(crate) fn emptied_voter(seed: u64, bug: Option<Bug>) -> Ran {
     let mut scene = Scene::new(setup(seed, 3, 0, bug));
     if let Some(leader) = scene.world.leader() {
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-        let (lagging, emptied) = (others[0], others[1]);
+        let lagging = others[0];
+        let emptied = others[1];
         scene.write(leader);
         scene.world.run(SECOND);
         scene.note(format!("server {lagging} hears nothing of the leader"));
@@ -372,10 +376,12 @@ pub(crate) fn power_cut_everywhere(seed: u64, bug: Option<Bug>) -> Ran {
 /// A follower loses its leader while it slowly writes the leader's snapshot.
 pub(crate) fn cut_off_while_installing(seed: u64, bug: Option<Bug>) -> Ran {
     let mut setup = setup(seed, 3, 0, bug);
-    (setup.consensus.log_bytes_max, setup.consensus.trailing_entries) = (2 << 10, 0);
+    setup.consensus.log_bytes_max = 2 << 10;
+    setup.consensus.trailing_entries = 0;
     let mut scene = Scene::new(setup);
     let Some(leader) = scene.world.leader() else { return scene.over() };
-    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let follower = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     scene.world.net.partition(&[&[follower], &[leader, other]]);
     for round in 0..40 {
         scene.world.put(leader, &format!("key-{round}"), &"v".repeat(100));

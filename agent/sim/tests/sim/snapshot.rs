@@ -83,7 +83,8 @@ fn a_restarted_leader_sends_a_state_that_ends_in_a_change_of_members() {
         let mut world = settled(setup);
         let leader = world.leader().expect("it leads");
         let others: Vec<usize> = (0..5).filter(|at| *at != leader).collect();
-        let (lagging, emptied) = (others[0], others[1]);
+        let lagging = others[0];
+        let emptied = others[1];
         fill(&mut world, leader, 10, "a");
         world.crash(lagging, true);
         world.crash(emptied, true);

@@ -92,7 +92,8 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     id(matches)?;
     let client = world.client(matches)?;
     let id = by_id(&client, matches)?;
-    let (path, doing) = (format!("{RULE}/{id}"), format!("Error updating binding rule {id:?}"));
+    let path = format!("{RULE}/{id}");
+    let doing = format!("Error updating binding rule {id:?}");
     let old: BindingRule = client.get(&path, &[]).map_err(Failure::doing(doing.clone()))?;
     let kept = if is_on(matches, "no-merge") {
         BindingRule { id: old.id, auth_method: old.auth_method, bind_type: old.bind_type, ..BindingRule::default() }

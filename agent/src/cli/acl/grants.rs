@@ -158,7 +158,8 @@ fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
 /// What a token gives after an update. As in Consul, policies, roles and templates stay if none are named; identities do
 /// not.
 pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), Failure> {
-    let (mut set, mut added) = (read(matches, "")?, read(matches, "append-")?);
+    let mut set = read(matches, "")?;
+    let mut added = read(matches, "append-")?;
     complete(client, &mut set)?;
     complete(client, &mut added)?;
     let merge = |flag: &str| is_on(matches, flag);
@@ -202,7 +203,8 @@ pub(super) fn update_role(client: &Client, role: &mut Role, matches: &ArgMatches
         add(&mut role.grants.service_identities, named.service_identities);
         add(&mut role.grants.node_identities, named.node_identities);
     }
-    let (replaced, added) = (templated(matches, "replace-")?, templated(matches, "append-")?);
+    let replaced = templated(matches, "replace-")?;
+    let added = templated(matches, "append-")?;
     replace(&mut role.grants.templated_policies, replaced, added, true);
     Ok(())
 }

@@ -115,7 +115,8 @@ impl Grants {
         let template = |of: &TemplatedPolicy| {
             let name =
                 of.template_variables.as_ref().map(|variables| format!("\n{indent}      Name: {}", variables.name));
-            let (name, places) = (name.unwrap_or_default(), places(&of.datacenters));
+            let name = name.unwrap_or_default();
+            let places = places(&of.datacenters);
             format!("{}{name}\n{indent}      Datacenters: {places}", of.template_name)
         };
         let parts: [(&str, Vec<String>); 5] = [

@@ -99,7 +99,8 @@ pub(crate) fn delete_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (id, name) = (word(matches, "id"), word(matches, "name"));
+    let id = word(matches, "id");
+    let name = word(matches, "name");
     if id.is_none() && name.is_none() {
         return Err(Failure::Usage("Must specify the -id or -name parameters".to_owned()));
     }
@@ -107,7 +108,8 @@ pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     let id = match (id, name) {
         (Some(start), _) => by_id(&client, &start)?,
         (None, name) => {
-            let (name, doing) = (name.unwrap_or_default(), "Error determining role ID");
+            let name = name.unwrap_or_default();
+            let doing = "Error determining role ID";
             let found: Option<Role> =
                 client.find(&format!("{ROLE}/name/{}", escape(&name)), &[]).map_err(Failure::doing(doing))?;
             found.ok_or_else(|| Failure::Refused(format!("{doing}: No such role with name {name}")))?.id

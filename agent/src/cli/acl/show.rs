@@ -99,7 +99,8 @@ impl Lines {
     }
 
     pub(super) fn line(mut self, name: &str, value: impl std::fmt::Display) -> Self {
-        let (indent, width) = (self.indent, self.column);
+        let indent = self.indent;
+        let width = self.column;
         self.text += &format!("{indent}{:<width$}{}\n", format!("{name}:"), printable(&value.to_string()));
         self
     }

@@ -91,7 +91,8 @@ pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failur
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
     let client = world.client(matches)?;
     let accessor = by_id(&client, &start)?;
-    let (path, doing) = (format!("{TOKEN}/{accessor}"), Failure::doing(format!("Error reading token {accessor:?}")));
+    let path = format!("{TOKEN}/{accessor}");
+    let doing = Failure::doing(format!("Error reading token {accessor:?}"));
     let output = if is_on(matches, "expanded") {
         let expanded: Expanded = client.get(&path, &[("expanded", "true".to_owned())]).map_err(doing)?;
         show.output(&expanded)
@@ -124,7 +125,8 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     let (start, note) = required(matches, "Cannot update a token without specifying the -accessor-id parameter")?;
     let client = world.client(matches)?;
     let accessor = by_id(&client, &start)?;
-    let (path, doing) = (format!("{TOKEN}/{accessor}"), format!("Failed to update token {accessor}"));
+    let path = format!("{TOKEN}/{accessor}");
+    let doing = format!("Failed to update token {accessor}");
     let mut token: Token = client.get(&path, &[]).map_err(Failure::doing(doing.clone()))?;
     token.description = word(matches, "description").unwrap_or(token.description);
     grants::update(&client, &mut token, matches)?;

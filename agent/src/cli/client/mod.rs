@@ -214,8 +214,8 @@ impl Client {
         let Some(path) = self.options.token_file.as_ref().filter(|path| path.is_file() || !path.exists()) else {
             return Ok(false);
         };
-        let (token, new_token) =
-            (options::read_token(path)?, || self.new_token.lock().unwrap_or_else(PoisonError::into_inner));
+        let token = options::read_token(path)?;
+        let new_token = || self.new_token.lock().unwrap_or_else(PoisonError::into_inner);
         if token.is_empty() || token == *new_token().as_ref().unwrap_or(&self.options.token) {
             return Ok(false);
         }

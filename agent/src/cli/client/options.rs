@@ -92,7 +92,8 @@ impl Options {
             );
             parse_bool(&word)
         };
-        let (tls, verify) = (yes("HTTP_SSL").unwrap_or(false), yes("HTTP_SSL_VERIFY").unwrap_or(true));
+        let tls = yes("HTTP_SSL").unwrap_or(false);
+        let verify = yes("HTTP_SSL_VERIFY").unwrap_or(true);
 
         let mut options = Self { verify, warnings, ..Self::default() };
         let address = either("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());

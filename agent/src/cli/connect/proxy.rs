@@ -42,9 +42,11 @@ pub(super) fn arguments(command: Command) -> Command {
 
 pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let flags = Flags { matches, env: |_| None };
-    let (settings, log_config) = (flags.proxy_settings()?, flags.log()?);
+    let settings = flags.proxy_settings()?;
+    let log_config = flags.log()?;
     let given = |flag, variable| setting(matches, world, flag, variable);
-    let (proxy_id, sidecar_for) = (given("proxy-id", "CONNECT_PROXY_ID"), given("sidecar-for", "CONNECT_SIDECAR_FOR"));
+    let proxy_id = given("proxy-id", "CONNECT_PROXY_ID");
+    let sidecar_for = given("sidecar-for", "CONNECT_SIDECAR_FOR");
     let is_registered = proxy_id.is_some() || sidecar_for.is_some();
     if is_on(matches, "register") && (is_registered || word(matches, "listen").is_none()) {
         return Err(Failure::Usage("-register may only be specified with -service and -listen".to_owned()));
@@ -69,16 +71,19 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Fa
     let usage = |text: &str| Failure::Usage(text.to_owned());
     let service = word(matches, "service").ok_or_else(|| usage("give -sidecar-for, -proxy-id or -service"))?;
     let upstreams = words(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
-    let (name, mut proxy) = (format!("{service}-proxy"), Proxy { upstreams, ..Proxy::default() });
+    let name = format!("{service}-proxy");
+    let mut proxy = Proxy { upstreams, ..Proxy::default() };
     proxy.destination_service_name = service;
-    let (mut address, mut port) = (String::new(), 0);
+    let mut address = String::new();
+    let mut port = 0;
     match (word(matches, "listen"), word(matches, "service-addr")) {
         (Some(listen), Some(local)) => {
             (proxy.local_service_address, proxy.local_service_port) = host_and_port("service-addr", &local)?;
             let (host, listen_port) = host_and_port("listen", &listen)?;
             let ip = bind_ip("listen", &listen, &host, Ipv4Addr::UNSPECIFIED)?;
             proxy.config.insert("bind_address".to_owned(), ip.to_string().into());
-            (address, port) = (if ip.is_unspecified() { String::new() } else { ip.to_string() }, listen_port);
+            address = if ip.is_unspecified() { String::new() } else { ip.to_string() };
+            port = listen_port;
         }
         (Some(_), None) => return Err(usage("-listen needs -service-addr, where the service is")),
         (None, _) if proxy.upstreams.is_empty() => return Err(usage("Nothing to do: give -upstream or -listen")),

@@ -69,7 +69,8 @@ impl Wanted {
     fn read(matches: &ArgMatches) -> Result<Self, Failure> {
         let invalid = |problem: String| Failure::Usage(format!("Capture validation failed: {problem}"));
         let span = |name: &str| matches.get_one::<Duration>(name).copied().unwrap_or_default();
-        let (duration, mut interval) = (span("duration"), span("interval"));
+        let duration = span("duration");
+        let mut interval = span("interval");
         if matches.value_source("interval") == Some(ValueSource::DefaultValue) {
             interval = interval.min(duration).max(INTERVAL_MIN);
         }
@@ -79,7 +80,8 @@ impl Wanted {
             }
         }
         if duration < interval {
-            let (duration, interval) = (format_duration(duration), format_duration(interval));
+            let duration = format_duration(duration);
+            let interval = format_duration(interval);
             return Err(invalid(format!("duration ({duration}) must be longer than interval ({interval})")));
         }
         let names: Vec<&String> = matches.get_many("capture").into_iter().flatten().collect();

@@ -67,7 +67,8 @@ impl Recorder<'_> {
     /// # Errors
     /// Errors of writing.
     pub(super) async fn record(&self) -> io::Result<Ended> {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let all = async {
             self.once().await?;
             if self.wants(Target::Metrics) || self.wants(Target::Logs) {

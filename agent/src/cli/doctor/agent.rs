@@ -87,7 +87,8 @@ fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report)
     });
     for (service, troubles) in &services {
         let causes: Vec<_> = troubles.iter().map(|trouble| cause(trouble)).collect();
-        let (title, remedy) = (format!("No usable instance of {service}"), format!("Run `lictor doctor {service}`."));
+        let title = format!("No usable instance of {service}");
+        let remedy = format!("Run `lictor doctor {service}`.");
         report.add(Finding::critical(SERVICE_DOWN, &title, causes.join("\n"), remedy));
     }
     services.into_keys().map(str::to_owned).collect()

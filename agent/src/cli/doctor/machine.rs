@@ -120,8 +120,8 @@ fn advertised_address(config: &Resolved, report: &mut Report) {
         }
         Ok(_) => return,
     };
-    let (kind, remedy) =
-        (ConditionKind::Unreachable, "Correct `advertise_addr`, unless NAT forwards that address here.");
+    let kind = ConditionKind::Unreachable;
+    let remedy = "Correct `advertise_addr`, unless NAT forwards that address here.";
     report.add(Finding::warning(kind.name(), kind.title(), problem, remedy));
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (format, args) = (Format::read(matches)?, flags::read(matches)?);
+    let format = Format::read(matches)?;
+    let args = flags::read(matches)?;
     let mut report = Report::default();
     let is_given =
         agent_flags().iter().any(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine));
@@ -54,7 +55,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         client = connect(matches, world, config.as_ref())?;
         troubles = agent::troubles(&client);
     }
-    let (is_running, responds) = (!agent::is_absent(&troubles), matches!(troubles, Some(Ok(_))));
+    let is_running = !agent::is_absent(&troubles);
+    let responds = matches!(troubles, Some(Ok(_)));
     let refuses_token = matches!(troubles, Some(Err(ClientError::Status { status: 403, .. })));
     let has_catalog = agent::examine(&client, troubles, &mut report);
     if has_catalog || refuses_token {

@@ -77,8 +77,11 @@ fn details(intention: Intention) -> String {
 
 fn rfc850(rfc3339: &str) -> Option<String> {
     let at = OffsetDateTime::parse(rfc3339, &Rfc3339).ok()?.checked_to_offset(time::UtcOffset::UTC)?;
-    let (month, (hour, minute, second)) = (at.month().to_string(), at.to_hms());
-    let (weekday, day, year) = (at.weekday(), at.day(), at.year() % 100);
+    let month = at.month().to_string();
+    let (hour, minute, second) = at.to_hms();
+    let weekday = at.weekday();
+    let day = at.day();
+    let year = at.year() % 100;
     Some(format!("{weekday}, {day:02}-{month:.3}-{year:02} {hour:02}:{minute:02}:{second:02} UTC"))
 }
 

@@ -110,7 +110,8 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
         services.retain(|name| name != "consul");
     }
     let wildcard = Entry::load(client, WILDCARD)?;
-    let (mut entries, mut notes) = (Vec::new(), gaps(client));
+    let mut entries = Vec::new();
+    let mut notes = gaps(client);
     for service in services {
         let dependents = dependents(client, &service)?;
         if dependents.is_empty() {

@@ -37,7 +37,8 @@ pub(super) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Fail
         _ => return Err(usage("Must specify two arguments: source and destination")),
     };
     let intentions: Vec<Intention> = bodies.iter().map(summary).collect::<Result<_, _>>().map_err(usage)?;
-    let (client, mut created) = (world.client(matches)?, String::new());
+    let client = world.client(matches)?;
+    let mut created = String::new();
     for (intention, body) in intentions.iter().zip(bodies) {
         match store(&client, intention, &body, is_on(matches, "replace")) {
             Ok(true) => created += &format!("Created: {intention}\n"),
@@ -52,7 +53,8 @@ pub(super) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Fail
 /// Returns whether the intention is new.
 fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) -> Result<bool, Failure> {
     let Intention { source_name: source, destination_name: destination, .. } = intention;
-    let (query, body) = (pair_query(source, destination), body.to_string().into_bytes());
+    let query = pair_query(source, destination);
+    let body = body.to_string().into_bytes();
     let doing =
         |action| Failure::doing(format!("Error {action} with source {source:?} and destination {destination:?}"));
     let previous = replace.then(|| client.find::<Intention>(EXACT_PATH, &query)).transpose();

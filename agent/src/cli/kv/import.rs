@@ -38,7 +38,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let entries = entries(&data, prefix)?;
     let client = world.client(matches)?;
     let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
-    let (mut told, mut failed) = (String::new(), None);
+    let mut told = String::new();
+    let mut failed = None;
     for batch in batches(&entries) {
         if let Err(failure) = write(&client, batch) {
             failed = Some(failure);

@@ -46,7 +46,8 @@ fn status_arguments(command: Command) -> Command {
 }
 
 fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (format, status) = (Format::read(matches)?, world.client(matches)?.get::<Status>(PATH, &[])?);
+    let format = Format::read(matches)?;
+    let status = world.client(matches)?.get::<Status>(PATH, &[])?;
     let output = if matches!(format, Format::Json) { format::json(&status) } else { shown(&status) };
     Ok(Output { code: if status.problems.is_empty() { 0 } else { 2 }, ..output })
 }

@@ -148,7 +148,8 @@ fn download(consul: &Client, target: Target<'_>) -> Result<Result<Snapshot, snap
 }
 
 fn rows(store: &Store) -> Vec<Rows> {
-    let (sizes, acl) = (store.sizes(), store.acl());
+    let sizes = store.sizes();
+    let acl = store.acl();
     let counts = [
         ("keys", sizes.keys),
         ("nodes", sizes.nodes),

@@ -286,7 +286,8 @@ fn settings(mut entry: Value) -> Value {
 
 /// Whether a field of a row has moved as it should.
 fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
-    let (old, new) = (&old_row[field], &new_row[field]);
+    let old = &old_row[field];
+    let new = &new_row[field];
     let is_built_in = || old_row["ID"].as_str().and_then(|id| id.parse().ok()).is_some_and(AclPolicy::is_built_in);
     match field {
         // Consul sees the agents that have moved as failed, and their checks as they were last.

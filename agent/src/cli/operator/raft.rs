@@ -134,7 +134,8 @@ fn plan(prospect: &Prospect) -> String {
 
 /// Asks for confirmation on the terminal. Without a terminal the answer is no.
 fn agreed(plan: &str) -> bool {
-    let (stdin, mut stderr) = (std::io::stdin(), std::io::stderr());
+    let stdin = std::io::stdin();
+    let mut stderr = std::io::stderr();
     if !stdin.is_terminal() || !stderr.is_terminal() {
         return false;
     }

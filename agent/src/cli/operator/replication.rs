@@ -40,8 +40,9 @@ pub(crate) fn status_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (format, client, doing) =
-        (Format::read(matches)?, world.client(matches)?, "Error reading the replication status");
+    let format = Format::read(matches)?;
+    let client = world.client(matches)?;
+    let doing = "Error reading the replication status";
     let answer: Value = client.get(PATH, &[]).map_err(Failure::doing(doing))?;
     match format {
         Format::Json => Ok(format::json(&answer)),

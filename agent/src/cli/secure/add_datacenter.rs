@@ -30,7 +30,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (name, servers) = (name(matches)?, addresses(matches)?);
+    let name = name(matches)?;
+    let servers = addresses(matches)?;
     if servers.is_empty() || servers.iter().collect::<BTreeSet<_>>().len() < servers.len() {
         return Err(Failure::Usage("Give the address of each server once: -server=IP".to_owned()));
     }
@@ -109,7 +110,8 @@ fn already_added(
     servers: &[Address],
     connect: impl Fn() -> Result<Client, Failure>,
 ) -> Result<Output, Failure> {
-    let (name, known) = (&folder.cluster.datacenter, folder.servers());
+    let name = &folder.cluster.datacenter;
+    let known = folder.servers();
     if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
         return Err(Failure::Refused(format!(
             "{name} exists already, without {new}: run lictor secure add-server -datacenter={name} -server={new}"

@@ -56,7 +56,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     while folder.server_dir(number).exists() {
         number += 1;
     }
-    let (dir, mut config) = (folder.server_dir(number), template(&model)?);
+    let dir = folder.server_dir(number);
+    let mut config = template(&model)?;
     let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
     servers.insert(number, address.clone());

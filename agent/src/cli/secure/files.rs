@@ -53,7 +53,8 @@ pub(super) fn make_dir(dir: &Path) -> Result<(), Failure> {
 /// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and
 /// the group of its directory.
 pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
-    let (path, temporary) = (dir.join(name), dir.join(format!(".new.{name}")));
+    let path = dir.join(name);
+    let temporary = dir.join(format!(".new.{name}"));
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
     let _ = fs::remove_file(&temporary);
     create(&temporary, PRIVATE, text)?;

@@ -60,7 +60,8 @@ impl Folder {
     }
 
     pub(super) fn new_secondary(&self, datacenter: String, servers: Vec<Address>) -> Self {
-        let (domain, authority) = (self.cluster.domain.clone(), self.cluster.authority.clone());
+        let domain = self.cluster.domain.clone();
+        let authority = self.cluster.authority.clone();
         let prefix = format!("{datacenter}-");
         Self {
             path: self.path.clone(),
@@ -181,7 +182,8 @@ impl Folder {
     /// The first half of [`Self::certify`], which writes nothing.
     pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<Pair, Failure> {
         let Cluster { datacenter, domain, authority, .. } = &self.cluster;
-        let ([_, ca_key], dir) = (self.ca_files(), self.server_dir(number));
+        let [_, ca_key] = self.ca_files();
+        let dir = self.server_dir(number);
         let ca = Pair { certificate: authority.clone(), key: files::read(&ca_key)? };
         let mut request = NewCertificate {
             names: vec![format!("server.{datacenter}.{domain}"), "localhost".to_owned()],

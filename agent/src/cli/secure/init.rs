@@ -45,7 +45,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         return Err(Failure::Usage(format!("-server={name} is given twice")));
     }
     let path = files::absolute(&required(matches, "folder")?)?;
-    let (datacenter, domain) = (required(matches, "datacenter")?, required(matches, "domain")?);
+    let datacenter = required(matches, "datacenter")?;
+    let domain = required(matches, "domain")?;
     let secret = word(matches, "secret");
     if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
         return Err(Failure::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
@@ -58,11 +59,13 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
 
     let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
     let ca = agents::found(&new, now()).map_err(refused)?;
-    let (signer, management) = (jwt::Signer::new().ok_or_else(no_randomness)?, random_uuid()?);
+    let signer = jwt::Signer::new().ok_or_else(no_randomness)?;
+    let management = random_uuid()?;
     let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate, secret });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
-    let (operator, [certificate, key]) = (folder.operator(), folder.ca_files());
+    let operator = folder.operator();
+    let [certificate, key] = folder.ca_files();
     files::make_dir(&operator)?;
     create(&certificate, PUBLIC, &folder.cluster.authority)?;
     create(&key, PRIVATE, &ca.key)?;

@@ -35,7 +35,8 @@ pub(crate) fn join_token_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn join_token(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (node, valid) = (required(matches, "node")?, required(matches, "valid")?);
+    let node = required(matches, "node")?;
+    let valid = required(matches, "valid")?;
     let life = parse_duration(&valid).map_err(|bad| Failure::Usage(format!("-valid={valid}: {bad}")))?;
     let folder = connection::selected(matches, world)?;
     let key = folder.operator().join(INVITATION_KEY);

@@ -31,7 +31,8 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
         }
         Some(_) => {}
     }
-    let (join, gossip_key) = (wan_addresses(client, primary, secondary)?, gossip_key(client)?);
+    let join = wan_addresses(client, primary, secondary)?;
+    let gossip_key = gossip_key(client)?;
     let replication_token = replication_token(client, &replication_policy(client)?, secondary)?;
     Ok(Access { join, gossip_key, replication_token })
 }

@@ -24,7 +24,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
-    let (selected, days) = (addresses(matches)?, valid_days(matches)?);
+    let selected = addresses(matches)?;
+    let days = valid_days(matches)?;
     let folders = match word(matches, "datacenter") {
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
@@ -41,7 +42,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         )));
     }
     servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
-    let (mut report, mut steps) = (String::new(), Vec::new());
+    let mut report = String::new();
+    let mut steps = Vec::new();
     for (datacenter, number, address) in servers {
         datacenter.certify(number, &address, days)?;
         report += &format!("==> Renewed {address} for {days} days: {}\n", datacenter.server_dir(number).display());

@@ -56,7 +56,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         let description = format!("{kind} {node:?}");
         tokens.iter().filter(|token| is(&token["Description"], &description)).collect()
     };
-    let (agent_tokens, dns_tokens) = (described(AGENT_TOKEN), described(DNS_TOKEN));
+    let agent_tokens = described(AGENT_TOKEN);
+    let dns_tokens = described(DNS_TOKEN);
     let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(&node)), &[])?;
     let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
     let member = members.iter().find(|member| is(&member["Name"], &node));

@@ -15,7 +15,8 @@ const SET_BY_CHART: [&str; 6] = ["addresses", "bind_addr", "bootstrap", "bootstr
 
 /// Writes it from the folder's other files, and returns how to apply it.
 pub(super) fn write(folder: &Folder, name: &str) -> Result<String, Failure> {
-    let (dir, Cluster { datacenter, domain, .. }) = (folder.model_server()?, &folder.cluster);
+    let dir = folder.model_server()?;
+    let Cluster { datacenter, domain, .. } = &folder.cluster;
     let mut data = json!({"server-name": format!("server.{datacenter}.{domain}")});
     for file in [CA, CERTIFICATE, KEY] {
         data[file] = files::read(&dir.join(file))?.into();

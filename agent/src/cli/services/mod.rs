@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 /// The services defined in files, each with the name of its file, and the warnings about the files.
 pub(super) fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), Failure> {
-    let (mut all, mut warnings) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut warnings = Vec::new();
     for path in paths {
         all.extend(config::services(path, &mut warnings)?);
     }

@@ -135,7 +135,8 @@ impl TemporaryDir {
             DirBuilder::new().mode(0o700).create(&path).map(|()| Self(path))
         });
         created.map_err(|error| {
-            let (parent, cause) = (parent.display(), cause(&error));
+            let parent = parent.display();
+            let cause = cause(&error);
             Failure::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
         })
     }

@@ -188,7 +188,8 @@ impl Flags<'_> {
     }
 
     pub(super) fn options(&self, settings: &Settings) -> Result<Options, Failure> {
-        let (upstreams, awaited) = (settings.mesh.is_none().then_some(&*settings.upstreams), self.many("wait-for"));
+        let upstreams = settings.mesh.is_none().then_some(&*settings.upstreams);
+        let awaited = self.many("wait-for");
         if let Some(name) =
             awaited.iter().find(|name| upstreams.is_some_and(|all| !all.iter().any(|spec| spec.is_named(name))))
         {
@@ -235,7 +236,8 @@ impl Flags<'_> {
     }
 
     pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, Failure> {
-        let (upstreams, command) = (self.upstreams()?, words(self.matches, "program"));
+        let upstreams = self.upstreams()?;
+        let command = words(self.matches, "program");
         let service = self.service(file, self.connect(&upstreams)?)?;
         let mesh = match (&service, self.is_on("connect")?) {
             (Some(service), true) => Some(MeshProxy::Registered(service.proxy_id())),

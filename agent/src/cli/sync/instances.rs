@@ -189,7 +189,8 @@ struct Template<'a> {
 
 impl<'a> Template<'a> {
     fn new(settings: &Settings, (namespace, name): &Key, service: &'a Service) -> Result<Self, ServiceError> {
-        let (annotations, ports) = (&service.metadata.annotations, &service.spec.ports);
+        let annotations = &service.metadata.annotations;
+        let ports = &service.spec.ports;
         let annotation = |key: &str| annotations.get(key).map(|text| text.trim());
         is_wanted(settings, service)?;
         if annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > ANNOTATIONS_MAX {

@@ -102,7 +102,9 @@ impl Mirror {
 
     /// The next transaction; empty if nothing differs. If its outcome is unknown, call [`Self::set_stored`].
     pub(super) fn next_batch(&mut self) -> Vec<Change> {
-        let (mut batch, mut count, mut size) = (Vec::new(), 0, 0);
+        let mut batch = Vec::new();
+        let mut count = 0;
+        let mut size = 0;
         while let Some((is_deletion, id)) = self.pending.pop_first() {
             self.refusals.remove(&id);
             self.refusals.extend(self.conflict(&id).map(|conflict| (id.clone(), conflict)));
@@ -162,7 +164,8 @@ impl Mirror {
     fn registration(&self, id: &Id) -> Option<Change> {
         let (owner, Instance { registration, passes }) = self.wanted.get(id)?.first()?;
         let checks = Vec::from_iter(passes.map(|passes| (registration.check_id(), passes)));
-        let (row, stored) = (Row { checks, ..registration.clone().into() }, self.stored.get(id));
+        let row = Row { checks, ..registration.clone().into() };
+        let stored = self.stored.get(id);
         let is_new = stored.is_none_or(|stored| stored.digest != row.digest);
         let mut operations = Vec::from_iter(is_new.then(|| self.on_service("set", &json!(registration))));
         let stored = stored.map_or(&[][..], |stored| &stored.checks);

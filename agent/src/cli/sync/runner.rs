@@ -203,7 +203,8 @@ impl Writer<'_> {
     async fn run(mut self, watches: &Watches) -> SyncError {
         loop {
             let Err(error) = self.step(watches).await else { continue };
-            (self.next_refresh, self.is_current) = (now(), false);
+            self.next_refresh = now();
+            self.is_current = false;
             self.runner.log(vec![error.to_string()]);
             // A standby has the outage for which its predecessor gave up.
             let is_hopeless = !self.has_listed && matches!(error, SyncError::Watch(_));
@@ -226,7 +227,8 @@ impl Writer<'_> {
             self.runner.reload_token().await;
             let (rows, is_filtered) = self.catalog.refresh().await?;
             self.mirror.set_stored(rows);
-            (self.next_refresh, self.is_filtered) = (now() + REFRESH_INTERVAL, is_filtered);
+            self.next_refresh = now() + REFRESH_INTERVAL;
+            self.is_filtered = is_filtered;
             return Ok(());
         }
         let batch = self.mirror.next_batch();

@@ -96,7 +96,8 @@ impl Fixture {
     }
 
     fn apply(&mut self, operation: &Value) {
-        let (service, check) = (&operation["Service"]["Service"], &operation["Check"]["Check"]);
+        let service = &operation["Service"]["Service"];
+        let check = &operation["Check"]["Check"];
         let id =
             service["ID"].as_str().or_else(|| check["CheckID"].as_str()?.strip_prefix("shop/")).unwrap().to_lowercase();
         match (operation["Service"]["Verb"].as_str(), operation["Check"]["Verb"].as_str()) {
@@ -164,7 +165,8 @@ fn the_type_of_a_service_decides_its_addresses() {
 
 #[test]
 fn a_renamed_port_waits_for_its_slices() {
-    let (mut sync, mut renamed) = (Fixture::with_web(), service("ClusterIP", &[]));
+    let mut sync = Fixture::with_web();
+    let mut renamed = service("ClusterIP", &[]);
     renamed["spec"]["ports"][0]["name"] = "main".into();
     sync.service("web", &renamed);
     assert!(sync.write().is_empty() && sync.mirror.problems()[0].contains("main"));
@@ -215,12 +217,15 @@ fn a_refused_service_stops_no_other_and_one_change_is_one_operation() {
 #[test]
 fn any_history_ends_as_a_fresh_start_does_and_a_restart_writes_nothing() {
     for seed in 0..100 {
-        let (mut rng, mut sync, mut fresh) = (Rng::new(seed), Fixture::listed(), Fixture::listed());
+        let mut rng = Rng::new(seed);
+        let mut sync = Fixture::listed();
+        let mut fresh = Fixture::listed();
         let names = ["a", "b", "c", "denied"];
         for _ in 0..40 {
             let [name, other] = [(); 2].map(|()| names[rng.below(4) as usize]);
             let pods = Vec::from_iter((0..rng.below(4)).map(|_| (rng.below(4), rng.below(3) > 0)));
-            let (action, port) = (rng.below(8), ["http", "admin"][rng.below(2) as usize]);
+            let action = rng.below(8);
+            let port = ["http", "admin"][rng.below(2) as usize];
             for one in [&mut sync, &mut fresh] {
                 match action {
                     0 => one.service(name, &Value::Null),
@@ -241,7 +246,8 @@ fn any_history_ends_as_a_fresh_start_does_and_a_restart_writes_nothing() {
             }
         }
         sync.write();
-        (fresh.services, fresh.checks) = (sync.services, sync.checks);
+        fresh.services = sync.services;
+        fresh.checks = sync.checks;
         fresh.refresh();
         assert!(fresh.write().is_empty(), "seed {seed}");
         assert_eq!(fresh.mirror.problems(), sync.mirror.problems(), "seed {seed}");

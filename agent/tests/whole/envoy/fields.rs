@@ -22,7 +22,8 @@ fn every_field_has_a_row() {
     let mesh = Path::new(env!("CARGO_MANIFEST_DIR")).join("../catalog/src/mesh");
     let files = mesh.join("entry").read_dir().unwrap().map(|file| file.unwrap().path()).chain([mesh.join("proxy.rs")]);
     let source: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
-    let (mut declared, mut name) = (BTreeSet::new(), "");
+    let mut declared = BTreeSet::new();
+    let mut name = "";
     for found in Regex::new(r#"(?m)^ {4}(\w+) \{$|^ {8}\w+: .* = "(\w+)""#).unwrap().captures_iter(&source) {
         name = found.get(1).map_or(name, |name| name.as_str());
         declared.extend(found.get(2).map(|key| (name, key.as_str())).filter(|_| !OTHER_TYPES.contains(&name)));

@@ -59,8 +59,8 @@ async fn ext_authz_follows_its_server_and_denies_without_it() {
     let Some(program) = program() else { return };
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let guard = mesh.service(&client, 22, "guard", &[]).await;
-    let (_api, web) =
-        (mesh.service(&client, 20, "api", &["guard"]).await, mesh.service(&client, 21, "web", &["api"]).await);
+    let _api = mesh.service(&client, 20, "api", &["guard"]).await;
+    let web = mesh.service(&client, 21, "web", &["api"]).await;
     let arguments = json!({"Config": {"HttpService": {"Target": {"Service": {"Name": "guard"}, "Timeout": "10s"}, "PathPrefix": "/check"}}});
     mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [{"Name": "builtin/ext-authz", "Arguments": arguments}]})).await;
     mesh.intention("web", "api", json!({"Action": "allow"})).await;

@@ -120,7 +120,8 @@ impl Mesh {
 
     /// An application with its sidecar, on an address of their own.
     async fn service(&self, agent: &Agent, host: u8, name: &'static str, upstreams: &[&str]) -> Envoy {
-        let (ip, token) = (self.secure.cluster.ip(host), self.token(&[name]).await);
+        let ip = self.secure.cluster.ip(host);
+        let token = self.token(&[name]).await;
         application(ip, name).await;
         let upstream = |(port, name)| json!({"DestinationName": name, "LocalBindAddress": ip, "LocalBindPort": port});
         let proxy = json!({
@@ -321,7 +322,8 @@ async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     let grpc =
         [format!("-grpc-addr=https://{}:8503", secure.servers[0].ip), format!("-grpc-ca-file={}", authority.display())];
     let mesh = Mesh { secure, program, grpc: grpc.into() };
-    let (server, ips) = (&mesh.secure.servers[0], [20, 21, 22].map(|host| mesh.secure.cluster.ip(host)));
+    let server = &mesh.secure.servers[0];
+    let ips = [20, 21, 22].map(|host| mesh.secure.cluster.ip(host));
     let suites = ["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];
     let tls = json!({"TLSMinVersion": "TLSv1_2", "TLSMaxVersion": "TLSv1_2", "CipherSuites": suites});
     mesh.entry(json!({"Kind": "mesh", "TLS": {"Incoming": tls}})).await;

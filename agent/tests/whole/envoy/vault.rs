@@ -28,7 +28,8 @@ impl Vault {
     /// It has the policy of the manual, as `lictor`.
     async fn start(cluster: &Cluster) -> Option<Self> {
         let program = std::env::var("VAULT").inspect_err(|_| skipped("VAULT names no Vault")).ok()?;
-        let (address, dir) = (format!("{}:8200", cluster.ip(30)), cluster.dir.join("vault"));
+        let address = format!("{}:8200", cluster.ip(30));
+        let dir = cluster.dir.join("vault");
         std::fs::create_dir_all(&dir).unwrap();
         let mut command = Command::new(program);
         command.args([
@@ -59,7 +60,8 @@ impl Vault {
     async fn post(&self, path: &str, body: Value) -> Value {
         let request = self.http.post(format!("{}/v1/{path}", self.address)).header("x-vault-token", "root");
         let response = request.body(body.to_string()).send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
+        let status = response.status();
+        let text = response.text().await.unwrap();
         assert!(status.is_success(), "{path}: {text}");
         serde_json::from_str(&text).unwrap_or_default()
     }

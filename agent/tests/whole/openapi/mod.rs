@@ -152,7 +152,8 @@ impl World {
         let query = params.iter().filter(|param| !param.in_path).map(|param| (param.name.to_owned(), text(*param)));
         let body = operation.body().filter(|body| body.media == "application/json");
         let body = body.map(|body| least(&self.document, body.schema).to_string().into_bytes());
-        let (method, path) = (operation.method.to_owned(), operation.path.to_owned());
+        let method = operation.method.to_owned();
+        let path = operation.path.to_owned();
         Request { method, path, id, query: query.collect(), body, length: None }
     }
 
@@ -193,7 +194,8 @@ fn names(document: &Document, operation: Operation<'_>, value: &Value) -> Vec<St
 
 /// A valid request for an operation.
 fn sound(maker: &mut Maker<'_>, operation: Operation<'_>) -> Request {
-    let (mut id, mut query) = (Vec::new(), Vec::new());
+    let mut id = Vec::new();
+    let mut query = Vec::new();
     for param in operation.params() {
         if param.in_path {
             id = maker.id(param.schema);
@@ -259,7 +261,8 @@ async fn what_the_document_offers_is_served_as_it_says() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_against_the_document_is_refused_and_nothing_is_done() {
     let world = World::new().await;
-    let (mut asked, mut writes) = (0, 0);
+    let mut asked = 0;
+    let mut writes = 0;
     let mut complaints = Complaints::default();
     for operation in world.document.operations() {
         let before = (operation.method != "get").then_some(world.state().await);

@@ -186,7 +186,8 @@ async fn the_page_reads_fields_that_the_api_has_and_no_other_page_writes() {
 
 /// The text of all files below a directory, which is relative to this package.
 fn contents(directory: &str) -> String {
-    let (mut text, mut paths) = (String::new(), vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)]);
+    let mut text = String::new();
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));

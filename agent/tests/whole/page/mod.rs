@@ -123,7 +123,8 @@ impl<'a> Site<'a> {
         let Ok(response) = request.header("x-consul-token", MANAGEMENT).body(body).send().await else {
             return (0, Value::Null);
         };
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+        let status = response.status().as_u16();
+        let text = response.text().await.unwrap();
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 

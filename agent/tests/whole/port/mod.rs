@@ -66,7 +66,8 @@ pub async fn closed(mut stream: reqwest::Response) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_port_accepts_only_what_agents_send() {
     let (secure, client) = cluster(1).await;
-    let (port, root) = (Port::open(&secure, Some(&certificate_of(&client)), "web1").await, &secure.root);
+    let port = Port::open(&secure, Some(&certificate_of(&client)), "web1").await;
+    let root = &secure.root;
     let keys = Command::Txn(Txn { fence: None, ops: vec![TxnOp::Look(TxnLook::Tree(String::new()))] });
     for (command, reason) in [
         (keys, "agents do not submit this command"),

@@ -69,7 +69,9 @@ const TABLE: [(&str, &str); 38] = [
 ];
 
 fn request(path: &str, token: &str) -> Bytes {
-    let (scope, node, datacenter) = (Scope::Node("db1".to_owned()), "db1".into(), "dc1".to_owned());
+    let scope = Scope::Node("db1".to_owned());
+    let node = "db1".into();
+    let datacenter = "dc1".to_owned();
     let watch = AskedToFollow { scope: scope.clone(), known: None };
     let save = AskedToSave { consistency: Consistency::Default, hops: 1, budget_ms: 20_000 };
     let stream = |first: Bytes| [frame(&encode(&token)), frame(&first)].concat().into();
@@ -153,8 +155,10 @@ async fn service_certificate(secure: &Secure) -> Vec<u8> {
 async fn every_path_serves_only_what_its_caller_may_have() {
     let (secure, client) = cluster(3).await;
     let narrow = secure.token("web", r#"service "web" { policy = "write" } node_prefix "" { policy = "read" }"#).await;
-    let (agent, service) = (certificate_of(&client), service_certificate(&secure).await);
-    let (shared, server) = (secure.certificate("-client"), secure.certificate("-server"));
+    let agent = certificate_of(&client);
+    let service = service_certificate(&secure).await;
+    let shared = secure.certificate("-client");
+    let server = secure.certificate("-server");
     let callers: [(Option<&[u8]>, &str, &str); 7] = [
         (None, "db1", ""),
         (Some(&service), "db1", ""),

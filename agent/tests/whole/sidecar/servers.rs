@@ -17,7 +17,8 @@ def application(request, respond):
 
 /// Responds with its own address: nginx on odd hosts, and gunicorn on even ones.
 fn server(secure: &Secure, agent_flags: &str, host: u8) -> Sidecar {
-    let (cluster, ip) = (&secure.cluster, secure.cluster.ip(host));
+    let cluster = &secure.cluster;
+    let ip = secure.cluster.ip(host);
     let flags =
         format!("{agent_flags} -token-file=token -name=web -address={ip} -port=8080 -drain=3s -check=http://{ip}:8080");
     if host.is_multiple_of(2) {
@@ -37,7 +38,9 @@ async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced(
         return skipped("nginx or gunicorn is not installed");
     }
     let secure = Secure::new(3).await;
-    let (agent, reader, cluster) = (secure.client(11, "a").await, secure.token("reader", RULES).await, &secure.cluster);
+    let agent = secure.client(11, "a").await;
+    let reader = secure.token("reader", RULES).await;
+    let cluster = &secure.cluster;
     let token = secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
     let token: Value = serde_json::from_str(&token).unwrap();
     write(&cluster.dir.join("token"), token["SecretID"].as_str().unwrap());

@@ -214,7 +214,8 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
         return skipped("this machine allows no PID namespace");
     }
     let cluster = Cluster::new();
-    let (ip, reaped) = (cluster.ip(1), cluster.dir.join("reaped"));
+    let ip = cluster.ip(1);
+    let reaped = cluster.dir.join("reaped");
     let mut command = unshare();
     let check = format!("-hcl=check {{ name = \"c\" interval = \"1h\" args = [\"sh\", \"-c\", {ORPHAN:?}] }}");
     command.args([LICTOR, "agent", "-dev", "-enable-local-script-checks", &check]);
@@ -233,7 +234,8 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
 async fn the_default_check_tests_the_published_address_and_upstreams_outlast_the_program() {
     let setup = Setup::new().await;
     let program = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, ip) = (program.local_addr().unwrap().port(), setup.cluster.ip(9));
+    let port = program.local_addr().unwrap().port();
+    let ip = setup.cluster.ip(9);
     let mut sidecar = setup
         .sidecar(&format!("-name=web -port={port} -drain=0 -grace=1h -upstream-bind={ip} -http-upstream=db:9000"), &[]);
     sidecar.logs("listens on loopback").await;

@@ -35,14 +35,16 @@ impl Load {
         let results = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&results);
         let task = tokio::spawn(async move {
-            let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_secs(1) / rate), JoinSet::new());
+            let mut ticks = tokio::time::interval(Duration::from_secs(1) / rate);
+            let mut requests = JoinSet::new();
             loop {
                 ticks.tick().await;
                 // Bounds the burst after a stall of this machine.
                 while requests.len() >= 64 {
                     requests.join_next().await;
                 }
-                let (request, recorded) = (request.try_clone().unwrap(), Arc::clone(&recorded));
+                let request = request.try_clone().unwrap();
+                let recorded = Arc::clone(&recorded);
                 requests.spawn(async move {
                     let result = async { request.send().await?.error_for_status()?.text().await }.await;
                     recorded.lock().unwrap().push(result.map_err(|error| format!("{error:?}")));
@@ -95,8 +97,10 @@ pub(super) async fn web_becomes(secure: &Secure, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_during_a_crash_a_deploy_a_drain_and_the_loss_of_all_servers() {
     let mut secure = Secure::new(3).await;
-    let (node_a, node_b) = (secure.client(11, "a").await, secure.client(12, "b").await);
-    let (writer, reader) = (secure.service_token("web").await, secure.token("reader", RULES).await);
+    let node_a = secure.client(11, "a").await;
+    let node_b = secure.client(12, "b").await;
+    let writer = secure.service_token("web").await;
+    let reader = secure.token("reader", RULES).await;
     let uncached = secure.token("uncached", r#"service "web" { policy = "write" }"#).await;
     let mut instances: VecDeque<Sidecar> = (21..=23).map(|host| web(&secure, &at(&node_a), &writer, host)).collect();
     web_becomes(&secure, &["passing"; 3]).await;
@@ -177,7 +181,8 @@ async fn an_embedded_agent_joins_by_invitation_and_leaves_with_the_program() {
     let writer = secure.service_token("web").await;
     let (_, line, _) =
         lictor(None, &["secure", "join-token", "-node=pod", &format!("-folder={}", secure.folder.display())]);
-    let (invitation, ip) = (line.split_whitespace().last().unwrap(), secure.cluster.ip(11));
+    let invitation = line.split_whitespace().last().unwrap();
+    let ip = secure.cluster.ip(11);
     // The second start uses what the first has stored.
     for _ in 0..2 {
         let mut sidecar = web(&secure, &format!("{invitation} -data-dir=pod -bind={ip} -client={ip}"), &writer, 21);
@@ -231,7 +236,8 @@ async fn a_plain_balancer_prefers_the_zone_of_its_agent() {
 async fn one_change_among_2000_instances_costs_less_than_10_kb() {
     let rules = format!(r#"{RULES} service_prefix "app" {{ policy = "write" }}"#);
     let mut secure = Secure::new(1).await;
-    let (agent, reader) = (secure.client(11, "a").await, secure.token("reader", &rules).await);
+    let agent = secure.client(11, "a").await;
+    let reader = secure.token("reader", &rules).await;
     secure
         .put(&agent, &secure.root, "/v1/catalog/register", json!({"Node": "n", "Address": secure.cluster.ip(30)}))
         .await;
@@ -241,14 +247,18 @@ async fn one_change_among_2000_instances_costs_less_than_10_kb() {
             .put(&agent, &secure.root, "/v1/txn", (first..first + 50).map(|port| operation("set", port)).collect())
             .await;
     }
-    let (ip, target, bytes) = (secure.cluster.ip(20), (agent.ip, 8500), Arc::new(AtomicUsize::new(0)));
-    let (relay, counter) = (TcpListener::bind((ip, 8500)).await.unwrap(), Arc::clone(&bytes));
+    let ip = secure.cluster.ip(20);
+    let target = (agent.ip, 8500);
+    let bytes = Arc::new(AtomicUsize::new(0));
+    let relay = TcpListener::bind((ip, 8500)).await.unwrap();
+    let counter = Arc::clone(&bytes);
     tokio::spawn(async move {
         loop {
-            let (near, far) =
-                (relay.accept().await.unwrap().0.into_split(), TcpStream::connect(target).await.unwrap().into_split());
+            let near = relay.accept().await.unwrap().0.into_split();
+            let far = TcpStream::connect(target).await.unwrap().into_split();
             for (mut source, mut sink) in [(near.0, far.1), (far.0, near.1)] {
-                let (counter, mut buffer) = (Arc::clone(&counter), vec![0; 65_536]);
+                let counter = Arc::clone(&counter);
+                let mut buffer = vec![0; 65_536];
                 tokio::spawn(async move {
                     while let Ok(count @ 1..) = source.read(&mut buffer).await {
                         counter.fetch_add(count, Relaxed);
@@ -279,7 +289,8 @@ async fn one_change_among_2000_instances_costs_less_than_10_kb() {
 #[tokio::test]
 async fn a_new_token_applies_to_an_upstream_that_does_not_change() {
     let secure = Secure::new(1).await;
-    let (agent, ip) = (secure.client(11, "a").await, secure.cluster.ip(20));
+    let agent = secure.client(11, "a").await;
+    let ip = secure.cluster.ip(20);
     for (node, host) in [("one", 30), ("two", 31)] {
         let instance =
             json!({"Node": node, "Address": secure.cluster.ip(host), "Service": {"Service": "web", "Port": 80}});

@@ -100,7 +100,8 @@ impl Session {
         for name in names {
             let subscription =
                 subscriptions.entry(name).or_insert_with(|| Subscription { is_resumed, ..Default::default() });
-            (subscription.sent, subscription.digest) = (None, None);
+            subscription.sent = None;
+            subscription.digest = None;
         }
         Ok(kind == Some(Kind::Endpoints))
     }
@@ -137,7 +138,8 @@ impl Session {
         let due = self.endpoints.values_mut().find(|one| one.sent.is_none() && one.content.is_some());
         let (kind, resources) = if let Some(due) = due {
             // One service in each response, so that its size or its rejection affects no other.
-            (due.sent, due.rejection) = (Some(nonce), None);
+            due.sent = Some(nonce);
+            due.rejection = None;
             (Kind::Endpoints, due.content.take().into_iter().collect())
         } else if let Some(all) = whole(&mut self.clusters, nonce, resources::cluster) {
             (Kind::Cluster, all)

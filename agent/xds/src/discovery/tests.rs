@@ -38,14 +38,17 @@ fn endpoints(name: &str, instances: &[Instance], settings: &Settings) -> Endpoin
 
 /// The port, weight and priority of each endpoint, after checking all that some client would reject or skip.
 fn accepted(endpoints: Endpoints) -> Vec<(u32, u32, u32)> {
-    let (mut all, mut addresses, mut localities) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut all = Vec::new();
+    let mut addresses = BTreeSet::new();
+    let mut localities = BTreeSet::new();
     for group in &endpoints.groups {
         assert!(localities.insert(group.locality.as_ref().unwrap().encode_to_vec()));
         assert!(group.priority == 0 || endpoints.groups.iter().any(|other| other.priority + 1 == group.priority));
         assert_eq!(group.load_balancing_weight, group.lb_endpoints.iter().map(|one| one.load_balancing_weight).sum());
         for one in &group.lb_endpoints {
             let socket = one.endpoint.clone().unwrap().address.unwrap().socket_address.unwrap();
-            let (port, weight) = (socket.port_value.unwrap(), one.load_balancing_weight.unwrap());
+            let port = socket.port_value.unwrap();
+            let weight = one.load_balancing_weight.unwrap();
             assert!(addresses.insert((socket.address.parse::<IpAddr>().unwrap().to_canonical(), port)));
             assert!(port > 0 && weight > 0);
             all.push((port, weight, group.priority));
@@ -172,7 +175,8 @@ fn listeners_and_clusters_are_sent_whole_when_their_names_change() {
 
 #[test]
 fn endpoints_are_sent_once_they_are_known_and_again_only_if_they_change() {
-    let (session, ack) = (&mut Session::default(), request(Kind::Endpoints, &["a", "b"]));
+    let session = &mut Session::default();
+    let ack = request(Kind::Endpoints, &["a", "b"]);
     let at = |port| Some(endpoints("a", &[instance("", port, 1, "")], &Settings::default()));
     assert!(exchange(session, &ack).is_empty());
     session.update("a", at(1));

@@ -17,7 +17,8 @@ static TYPES: LazyLock<DescriptorPool> = LazyLock::new(|| {
 static CACHE: LazyLock<Mutex<HashMap<(&str, String), DynamicMessage>>> = LazyLock::new(Mutex::default);
 
 pub(super) fn parse(name: &'static str, text: &str) -> Result<DynamicMessage, OverrideError> {
-    let (mut cache, key) = (CACHE.lock().unwrap_or_else(PoisonError::into_inner), (name, text.to_owned()));
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let key = (name, text.to_owned());
     if let Some(message) = cache.get(&key) {
         return Ok(message.clone());
     }
@@ -41,10 +42,8 @@ pub(super) fn decode(name: &'static str, bytes: &[u8]) -> Result<DynamicMessage,
 /// Leaves the types of extensions to Envoy, which converts a `TypedStruct` itself.
 fn wrap_unknown(value: &mut Value) {
     let name = value.get("@type").and_then(Value::as_str).and_then(|url| url.rsplit('/').next());
-    let (is_struct, is_known) = (
-        name.is_some_and(|name| name.ends_with(".TypedStruct")),
-        name.is_none_or(|name| TYPES.get_message_by_name(name).is_some()),
-    );
+    let is_struct = name.is_some_and(|name| name.ends_with(".TypedStruct"));
+    let is_known = name.is_none_or(|name| TYPES.get_message_by_name(name).is_some());
     match value {
         Value::Object(fields) if is_struct || !is_known => {
             let url = fields.remove("@type");

@@ -81,7 +81,8 @@ impl Generator<'_> {
             &name.ok_or(OverrideError::Missing("a name of its own"))?,
             Encoded::raw(kind.name(), message.encode_to_vec()),
         );
-        (encoded.origin, encoded.restricts) = ("an envoy_*_json setting of the proxy".to_owned(), true);
+        encoded.origin = "an envoy_*_json setting of the proxy".to_owned();
+        encoded.restricts = true;
         Ok(encoded)
     }
 
@@ -91,7 +92,8 @@ impl Generator<'_> {
         text: &str,
         inbound: Option<&Inbound>,
     ) -> Result<&mut Encoded, OverrideError> {
-        let (mut listener, mut count) = (self.parse_override(Listener::NAME, text)?, 0);
+        let mut listener = self.parse_override(Listener::NAME, text)?;
+        let mut count = 0;
         for field in ["filter_chains", "default_filter_chain"] {
             for chain in children(&mut listener, field) {
                 self.guard_chain(chain, inbound)?;

@@ -110,7 +110,8 @@ impl Session {
     /// Whether the proxy has answered everything about these resources and their children.
     fn is_settled(&self, kind: Kind) -> bool {
         let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
-        let (parents, children) = (&self.subscriptions[kind as usize], &self.subscriptions[child as usize]);
+        let parents = &self.subscriptions[kind as usize];
+        let children = &self.subscriptions[child as usize];
         // The children of any other resource may never be requested.
         let accepted = resources.all(kind).iter().filter(|(name, encoded)| parents.is_delivered(name, encoded));
         parents.is_idle()
@@ -132,7 +133,8 @@ impl Session {
 
     fn respond(&mut self, kind: Kind, mut response: DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
         self.responses += 1;
-        (response.nonce, response.type_url) = (self.responses.to_string(), format!("{TYPE_PREFIX}{}", kind.name()));
+        response.nonce = self.responses.to_string();
+        response.type_url = format!("{TYPE_PREFIX}{}", kind.name());
         self.subscriptions[kind as usize].sent(&response);
         response
     }

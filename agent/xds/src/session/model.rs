@@ -26,7 +26,8 @@ fn configuration(rng: &mut Rng) -> Resources {
         });
         if rng.below(4) > 0 {
             let encoded = resources.add(parent, name, Encoded::new(&own));
-            (encoded.children, encoded.restricts) = (vec![name.to_owned()], parent == Kind::Listener);
+            encoded.children = vec![name.to_owned()];
+            encoded.restricts = parent == Kind::Listener;
             resources.add(parent.child().unwrap(), name, Encoded::with_parts(&child, SERVICES.into_iter().zip(parts)));
         }
     }
@@ -127,7 +128,8 @@ impl Model {
     fn settle(&mut self, rng: &mut Rng, seed: u64) {
         assert!((0..10_000).any(|_| !self.step(rng)), "seed {seed}: no end");
         assert!(self.warming.iter().all(BTreeSet::is_empty), "seed {seed}: {:?} warm", self.warming);
-        let (resources, mut rejected) = (self.session.resources.as_ref().unwrap(), 0);
+        let resources = self.session.resources.as_ref().unwrap();
+        let mut rejected = 0;
         for (kind, versions) in Kind::ALL.into_iter().zip(&self.versions) {
             assert!(
                 versions.keys().all(|name| resources.all(kind).contains_key(name)),
@@ -157,7 +159,8 @@ impl Model {
 #[test]
 fn envoy_ends_with_all_that_it_accepts() {
     for seed in 0..500 {
-        let (mut model, rng) = (Model::default(), &mut Rng::new(seed));
+        let mut model = Model::default();
+        let rng = &mut Rng::new(seed);
         model.connect();
         model.session.update(configuration(rng));
         for _ in 0..500 {

@@ -145,11 +145,12 @@ impl Subscription {
         request: &DeltaDiscoveryRequest,
         current: Option<&Current>,
     ) -> Option<Rejection> {
-        let (changes, current) =
-            (self.in_flight.take_if(|sent| sent.nonce == request.response_nonce)?.changes, current?);
+        let changes = self.in_flight.take_if(|sent| sent.nonce == request.response_nonce)?.changes;
+        let current = current?;
         let Some(error) = &request.error_detail else {
             let (name, version) = changes.first()?;
-            let (suspect, encoded) = (self.suspects.get_mut(name)?, current.get(name)?);
+            let suspect = self.suspects.get_mut(name)?;
+            let encoded = current.get(name)?;
             if version.as_ref() == Some(&encoded.version) {
                 self.suspects.remove(name);
             } else if *version == Some(encoded.version_of(&suspect.next(encoded)?)) {
@@ -170,7 +171,8 @@ impl Subscription {
             }
         }
         let [(name, Some(version))] = &changes[..] else { return None };
-        let (suspect, encoded) = (self.suspects.get_mut(name)?, current.get(name)?);
+        let suspect = self.suspects.get_mut(name)?;
+        let encoded = current.get(name)?;
         (*version == encoded.version_of(&suspect.next(encoded)?))
             .then(|| suspect.reject(name, encoded, &error.message))?
     }
@@ -201,7 +203,8 @@ impl Subscription {
         if !self.is_idle() {
             return None;
         }
-        let (mut response, mut suspect) = (DeltaDiscoveryResponse::default(), None);
+        let mut response = DeltaDiscoveryResponse::default();
+        let mut suspect = None;
         for (name, encoded) in current.iter().filter(|(name, _)| self.wants(name)) {
             let known = self.versions.get(name);
             match self.suspects.get(name).map(|suspect| suspect.next(encoded)) {
@@ -233,7 +236,8 @@ impl Subscription {
                 None => self.versions.remove(name),
             };
         }
-        (self.is_answered, self.in_flight) = (true, Some(InFlight { nonce: response.nonce.clone(), changes }));
+        self.is_answered = true;
+        self.in_flight = Some(InFlight { nonce: response.nonce.clone(), changes });
     }
 }
 
@@ -249,7 +253,8 @@ impl Suspect {
         if let Some(Variant::Without(services)) = accepted
             && services != self.omitted
         {
-            (self.omitted, self.variant) = (services, 1);
+            self.omitted = services;
+            self.variant = 1;
         }
         self.record(Rejection { effect, ..self.rejection.clone()?.0 })
     }

@@ -120,7 +120,8 @@ fn a_rejected_cluster_does_not_hold_back_listeners() {
 
 #[test]
 fn a_proxy_that_reconnects_gets_no_unchanged_cluster() {
-    let (old, mut session) = (running().resources.unwrap(), Session::default());
+    let old = running().resources.unwrap();
+    let mut session = Session::default();
     session.update(resources(&[("a", 1, 1), ("b", 1, 2)]));
     for (kind, names) in [(Cluster, &[][..]), (Endpoints, &["a", "b"])] {
         let initial_resource_versions =
@@ -157,7 +158,8 @@ fn rejected_routes_hold_back_no_removal_and_are_sent_again_with_backoff() {
 
 #[test]
 fn provisional_resources_replace_none_from_an_earlier_stream() {
-    let (mut session, mut unknown) = (Session::default(), resources(&[("a", 1, 0), ("b", 1, 0)]));
+    let mut session = Session::default();
+    let mut unknown = resources(&[("a", 1, 0), ("b", 1, 0)]);
     for (kind, names) in [(Cluster, &[][..]), (Endpoints, &["a", "b"])] {
         let initial_resource_versions = [("a".to_owned(), "earlier".to_owned())].into();
         session.receive(Request(DeltaDiscoveryRequest { initial_resource_versions, ..request(kind, names) })).unwrap();
@@ -173,7 +175,8 @@ fn provisional_resources_replace_none_from_an_earlier_stream() {
 
 #[test]
 fn an_inherited_cluster_without_endpoints_holds_back_no_listener() {
-    let (mut session, mut unknown) = (Session::default(), resources(&[("a", 1, 0)]));
+    let mut session = Session::default();
+    let mut unknown = resources(&[("a", 1, 0)]);
     let initial_resource_versions = [("a".to_owned(), "by host name".to_owned())].into();
     session.receive(Request(DeltaDiscoveryRequest { initial_resource_versions, ..request(Cluster, &[]) })).unwrap();
     session.subscribe(Listener, &[]);

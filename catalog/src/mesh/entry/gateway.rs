@@ -184,10 +184,8 @@ impl IngressGateway {
         let (cluster, cert) = set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         let (service_cluster, service_cert) = set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         let place = format!("listener on port {}", listener.port);
-        let (no_cluster, no_cert) = (
-            "TLS.SDS.ClusterName is required if CertResource is set",
-            "TLS.SDS.CertResource is required if ClusterName is set",
-        );
+        let no_cluster = "TLS.SDS.ClusterName is required if CertResource is set";
+        let no_cert = "TLS.SDS.CertResource is required if ClusterName is set";
         ensure!(!gateway_cert || gateway_cluster, "{no_cluster}");
         ensure!(!gateway_cluster || gateway_cert || cert, "{no_cert} for gateway ({place})");
         ensure!(!cluster || cert, "{no_cert} for listener ({place})");
@@ -211,7 +209,8 @@ impl GatewayTls {
 impl IngressListener {
     fn validate(&self) -> Result<(), Invalid> {
         let Self { port, protocol, tls, services } = self;
-        let (http, place) = (is_http(protocol), format!("listener on port {port}"));
+        let http = is_http(protocol);
+        let place = format!("listener on port {port}");
         ensure!(
             http || protocol == "tcp",
             "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"

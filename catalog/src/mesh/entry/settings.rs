@@ -147,8 +147,8 @@ fn position(what: &str, value: &str, allowed: &[&str]) -> Result<usize, Invalid>
 }
 
 pub(super) fn validate_tls(min: &str, max: &str, suites: &[String]) -> Result<(), Invalid> {
-    let (lowest, highest) =
-        (position("TLS version", min, &TLS_VERSIONS)?, position("TLS version", max, &TLS_VERSIONS)?);
+    let lowest = position("TLS version", min, &TLS_VERSIONS)?;
+    let highest = position("TLS version", max, &TLS_VERSIONS)?;
     ensure!(
         highest == 0 || lowest <= highest,
         "configuring max version {max} less than the configured min version {min} is invalid"

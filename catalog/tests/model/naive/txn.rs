@@ -15,7 +15,8 @@ impl Naive {
             return Outcome::Refused(refusal);
         }
         let mut copy = self.clone();
-        let (mut rows, mut failures) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut failures = Vec::new();
         for (op, what) in txn.ops.iter().enumerate() {
             let before = copy.clone();
             match copy.operate(index, now, what) {

@@ -68,7 +68,8 @@ impl Failover {
         if recursors.random {
             rng().shuffle(&mut servers);
         }
-        let (mut probes, mut skipped) = (Vec::new(), Vec::new());
+        let mut probes = Vec::new();
+        let mut skipped = Vec::new();
         for (position, &server) in servers.iter().enumerate() {
             let health = self.health(server, transport, recursors);
             let query = attempt(Arc::clone(&health), server, request.clone(), transport, recursors.timeout);
@@ -165,7 +166,8 @@ mod tests {
     async fn a_silent_recursor_is_not_waited_for_again() {
         let silent = NameServer::start(|_, _| None);
         let working = NameServer::start(|_, question| Some(reply(question, ResponseCode::NXDomain, Vec::new())));
-        let (failover, request) = (Failover::default(), question("example.com. A"));
+        let failover = Failover::default();
+        let request = question("example.com. A");
         let query = async |limit| {
             let recursors = Recursors { servers: vec![silent.address, working.address], random: false, timeout: limit };
             failover.query(&request, Transport::Udp, &recursors).await

@@ -78,7 +78,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_query_that_never_ends_makes_way() {
-        let (slots, limit) = (Slots::new(1), Duration::from_secs(60));
+        let slots = Slots::new(1);
+        let limit = Duration::from_secs(60);
         let results =
             tokio::join!(biased; slots.run(std::future::pending::<u8>(), limit), slots.run(async { 1 }, limit));
         assert_eq!(results, (None, Some(1)));

@@ -88,7 +88,8 @@ fn signers() -> [Signer; 2] {
 
 #[test]
 fn a_new_key_is_fetched_at_most_once_a_second_and_a_removed_one_expires() {
-    let (fixture, [old, new]) = (Fixture::new(), signers());
+    let fixture = Fixture::new();
+    let [old, new] = signers();
     fixture.publish(&old);
     assert_eq!(fixture.login(0, &old), (true, 1));
     fixture.publish(&new);
@@ -101,7 +102,8 @@ fn a_new_key_is_fetched_at_most_once_a_second_and_a_removed_one_expires() {
 
 #[test]
 fn cached_keys_outlast_an_outage_for_a_day() {
-    let (fixture, [known, unknown]) = (Fixture::new(), signers());
+    let fixture = Fixture::new();
+    let [known, unknown] = signers();
     fixture.publish(&known);
     assert_eq!(fixture.login(0, &known), (true, 1));
     fixture.network().body = None;
@@ -113,7 +115,8 @@ fn cached_keys_outlast_an_outage_for_a_day() {
 
 #[test]
 fn a_bounded_number_of_logins_share_one_fetch() {
-    let (fixture, [signer, _]) = (Fixture::new(), signers());
+    let fixture = Fixture::new();
+    let [signer, _] = signers();
     fixture.publish(&signer);
     fixture.network().stalled = true;
     let token = token(&signer);
@@ -144,7 +147,8 @@ fn a_login_is_as_lenient_as_in_consul() {
     let [signer, _] = signers();
     let trust =
         Trust::parse(&json!({"JWTValidationPubKeys": signer.public_pem(), "BoundAudiences": "a"})).expect("valid");
-    let (validator, issuers) = (Validator::Jwt(trust.into()), Fixture::new().issuers);
+    let validator = Validator::Jwt(trust.into());
+    let issuers = Fixture::new().issuers;
     for (audience, is_valid) in [("a", true), ("b", false)] {
         let token = signer.sign(&json!({"iat": 1, "aud": audience})).expect("randomness") + "==\n";
         assert_eq!(issuers.identity(&validator, &token, 1).now_or_never().expect("no I/O").is_ok(), is_valid);

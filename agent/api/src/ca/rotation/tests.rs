@@ -45,8 +45,10 @@ fn peers_with_only_the_old_root_accept_new_leaves_through_the_cross_signed_one()
 
 #[test]
 fn a_root_is_imported_once_and_its_key_is_not_in_the_settings() {
-    let (old, own) = (first_root(), first_root());
-    let (certificate, key) = (pem::certificate(&own.certificate), pem::wrapped("PRIVATE KEY", &own.key));
+    let old = first_root();
+    let own = first_root();
+    let certificate = pem::certificate(&own.certificate);
+    let key = pem::wrapped("PRIVATE KEY", &own.key);
     let update = updated(&old, &json!({"RootCert": certificate, "private_key": key}), true).expect("imported");
     let Successor { root, cross_signed, .. } = update.successor.expect("new");
     assert!(root.id == own.id && cross_signed.is_empty() && !update.config.contains("PRIVATE KEY"));
@@ -57,7 +59,8 @@ fn a_root_is_imported_once_and_its_key_is_not_in_the_settings() {
 
 #[test]
 fn unusable_roots_are_refused() {
-    let (old, other) = (first_root(), first_root());
+    let old = first_root();
+    let other = first_root();
     let expired = authority::found(Uuid::nil(), Signing::default(), 1_000_000).expect("a root");
     let pair = |root: &Authority, key: &Authority| json!({"RootCert": pem::certificate(&root.certificate), "PrivateKey": pem::wrapped("PRIVATE KEY", &key.key)});
     for (config, text) in [

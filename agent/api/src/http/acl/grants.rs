@@ -115,7 +115,8 @@ fn service(object: &Object<'_>, of: Of) -> Result<ServiceIdentity, Reply> {
 
 fn node(object: &Object<'_>, of: Of) -> Result<NodeIdentity, Reply> {
     let text = |name| object.string(name).map_err(field(of.kind()));
-    let (node, datacenter) = (text("NodeName")?, text("Datacenter")?);
+    let node = text("NodeName")?;
+    let datacenter = text("Datacenter")?;
     let missing = |what| wrong(format!("Node identity is missing the {what} field on this {}", of.word()));
     if node.is_empty() {
         return Err(missing("node name"));
@@ -131,7 +132,8 @@ fn node(object: &Object<'_>, of: Of) -> Result<NodeIdentity, Reply> {
 
 fn template(object: &Object<'_>, of: Of) -> Result<TemplatedPolicy, Reply> {
     let text = |name| object.string(name).map_err(field(of.kind()));
-    let (given, name) = (text("TemplateID")?, text("TemplateName")?);
+    let given = text("TemplateID")?;
+    let name = text("TemplateName")?;
     let datacenters = object.strings("Datacenters").map_err(field(of.kind()))?;
     let by_id = || PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == given);
     let Some(template) = templates::named(&name).or_else(by_id) else {

@@ -21,7 +21,8 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     let value = value::<LoginRequest>(call, |cause| unread(cause))?;
     let object = Object::of(&value).map_err(|bad| unread(&bad))?;
     let string = |name| object.string(name).map_err(|bad| unread(&bad));
-    let (name, bearer) = (string("AuthMethod")?, string("BearerToken")?);
+    let name = string("AuthMethod")?;
+    let bearer = string("BearerToken")?;
     let meta = object.string_map("Meta").map_err(|bad| unread(&bad))?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {name:?} not found"));

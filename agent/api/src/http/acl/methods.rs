@@ -69,14 +69,17 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     }
     let max_token_ttl = object.duration("MaxTokenTTL").map_err(field(METHOD))?.unwrap_or_default();
     if !max_token_ttl.is_zero() && max_token_ttl < LIFE_MIN {
-        let (ttl, min) = (format_duration(max_token_ttl), format_duration(LIFE_MIN));
+        let ttl = format_duration(max_token_ttl);
+        let min = format_duration(LIFE_MIN);
         return Err(wrong(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
     let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
         Validator::Jwt(trust) => trust.source().cloned(),
         Validator::Kubernetes(_) => None,
     };
-    let (display_name, description, config) = (string("DisplayName")?, string("Description")?, config.to_string());
+    let display_name = string("DisplayName")?;
+    let description = string("Description")?;
+    let config = config.to_string();
     let method =
         AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
     let command = Command::Acl(AclCommand::Create(AclRow::Method(Arc::new(method))));

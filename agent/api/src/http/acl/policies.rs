@@ -52,7 +52,8 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
     }
-    let (name, rules_text) = (string("Name")?, string("Rules")?);
+    let name = string("Name")?;
+    let rules_text = string("Rules")?;
     let mut policy = AclPolicy {
         name,
         description: string("Description")?,

@@ -75,7 +75,8 @@ pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
             id(other).ok_or_else(|| super::no_index("token"))?
         }
     };
-    let (acl, config) = (context.view.store.acl(), &context.facts.config);
+    let acl = context.view.store.acl();
+    let config = &context.facts.config;
     let token = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
     let token = token.ok_or_else(|| Reply::text(403, UNKNOWN_TOKEN))?;
     let rights = acl.rights(&token.grants, &config.datacenter, config.acl.open);

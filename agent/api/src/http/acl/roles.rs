@@ -61,7 +61,8 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
         return Err(wrong(format!("Invalid Role: {why}")));
     }
     let grants = grants::read(acl, &object, Of::Role)?;
-    let (id, description) = (role_id.unwrap_or_default(), string("Description")?);
+    let id = role_id.unwrap_or_default();
+    let description = string("Description")?;
     let row = AclRow::Role(Arc::new(AclRole { id, name, description, grants, ..AclRole::default() }));
     let command = if role_id.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))

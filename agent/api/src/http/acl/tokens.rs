@@ -61,7 +61,8 @@ fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, 
     let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown()) };
     let token = found.first().ok_or_else(unknown)?;
     let row = token.row.token().ok_or_else(unknown)?;
-    let (acl, config) = (context.view.store.acl(), &context.facts.config.acl);
+    let acl = context.view.store.acl();
+    let config = &context.facts.config.acl;
     let roles = row.grants.roles.iter().filter_map(|id| acl.role(*id));
     let roles: Vec<Linked> = roles.map(|role| Linked::of(acl, AclRow::Role(Arc::clone(role)))).collect();
     let policies = acl.expanded(&row.grants, &context.facts.config.datacenter);
@@ -109,7 +110,8 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
 
 fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclRow, Reply> {
     let string = |name| object.string(name).map_err(field(KIND));
-    let (written_accessor, secret) = (string("AccessorID")?, string("SecretID")?);
+    let written_accessor = string("AccessorID")?;
+    let secret = string("SecretID")?;
     let accessor = given_id(acl, &written_accessor, "AccessorID")?;
     given_id(acl, &secret, "SecretID")?;
     if !string("AuthMethod")?.is_empty() {
@@ -187,7 +189,8 @@ fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
     }
     let life = Duration::from_millis(ends_ms - now_ms);
     if life < LIFE_MIN {
-        let (min, was) = (format_duration(LIFE_MIN), format_duration(life));
+        let min = format_duration(LIFE_MIN);
+        let was = format_duration(life);
         return Err(wrong(format!("ExpirationTime cannot be less than {min} in the future (was {was})")));
     }
     Ok(Some(ends_ms))

@@ -35,7 +35,8 @@ fn service_id(id: &str) -> Result<ServiceId, Reply> {
 
 fn begin(context: &Context<'_>, call: &Call, service_id: ServiceId) -> Result<Plan, Reply> {
     options::own_node(context, call)?;
-    let (duration, min_available) = (duration(call)?, min_available(call)?);
+    let duration = duration(call)?;
+    let min_available = min_available(call)?;
     // A server of an earlier release could not even decode the command, and so could not say why it refuses.
     let offered = offered_level(&context.local.members, &context.facts.config.datacenter);
     if let Some(cluster) = offered.filter(|level| min_available > 0 && *level < DRAIN_LEVEL) {

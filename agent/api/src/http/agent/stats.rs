@@ -34,7 +34,8 @@ pub(super) fn stats_with(context: &Context<'_>, wan: &WanStatus) -> Stats {
     let mut lan = pool(&local.members, facts.config.encrypt.is_some());
     lan.insert("health_score", local.health_score.to_string());
     let (ttls, others): (Vec<_>, Vec<_>) = local.checks.values().partition(|check| check.kind == "ttl");
-    let (ttls, run) = (ttls.len(), others.iter().filter(|check| !check.id.is_maintenance()).count());
+    let ttls = ttls.len();
+    let run = others.iter().filter(|check| !check.id.is_maintenance()).count();
     let mut stats = Stats::from([
         (
             "agent",

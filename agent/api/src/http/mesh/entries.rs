@@ -73,7 +73,8 @@ pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
 /// Only Consul's text for a filter that ends after a selector is known.
 fn in_consuls_words(cause: String, filter: &str) -> String {
     const EXPECTED: &str = r#""!=", ".", "==", "[", [ \t\r\n] or [a-zA-Z0-9_]"#;
-    let (offset, column) = (filter.len(), filter.len() + 1);
+    let offset = filter.len();
+    let column = filter.len() + 1;
     match cause.starts_with(&format!("1:{column}: expected an operator")) {
         true => format!("1:{column} ({offset}): no match found, expected: {EXPECTED}"),
         false => cause,

@@ -87,7 +87,8 @@ pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, R
 }
 
 pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
-    let (id, body) = (written_id(id)?, document(call).map_err(crate::http::undecodable)?);
+    let id = written_id(id)?;
+    let body = document(call).map_err(crate::http::undecodable)?;
     write(context, call, IntentionChange::Update(dated(context, body, id)?), WriteAnswer::Id)
 }
 

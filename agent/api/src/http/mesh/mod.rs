@@ -47,7 +47,9 @@ pub(super) fn endpoints(
     with_checks: bool,
 ) -> Result<Plan, Reply> {
     let service = named(name, "Missing service name")?;
-    let (tags, meta, passing) = (options::tags(call), options::node_meta(call), with_checks && options::passing(call)?);
+    let tags = options::tags(call);
+    let meta = options::node_meta(call);
+    let passing = with_checks && options::passing(call)?;
     let query = MeshQuery::Endpoints(EndpointQuery { service, origin, with_checks, passing, tags, meta });
     let fields = if with_checks { shape::HEALTH } else { shape::CATALOG_SERVICE };
     options::read_list(context, call, options::merged(call, Query::Mesh(query)), fields)

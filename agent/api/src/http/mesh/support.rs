@@ -69,10 +69,8 @@ fn problem(key: &str, value: &Value) -> Option<String> {
         "ChoiceCount" if value == 1 => Some("use at least 2".to_owned()),
         "EnforcingConsecutive5xx" | "MaxEjectionPercent" if value.as_u64()? > 100 => Some("use at most 100".to_owned()),
         "RingHashConfig" => {
-            let (min, max) = (
-                value["MinimumRingSize"].as_u64().unwrap_or(1024),
-                value["MaximumRingSize"].as_u64().unwrap_or(RING_SIZE_MAX),
-            );
+            let min = value["MinimumRingSize"].as_u64().unwrap_or(1024);
+            let max = value["MaximumRingSize"].as_u64().unwrap_or(RING_SIZE_MAX);
             (!(min..=RING_SIZE_MAX).contains(&max))
                 .then(|| format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}"))
         }
@@ -116,7 +114,8 @@ fn header_problem(changes: &Value) -> Option<String> {
 
 /// Each host also matches with its listener's port.
 fn shared_host(listener: &Value) -> Option<String> {
-    let (port, mut owners) = (format!(":{}", listener["Port"]), BTreeMap::new());
+    let port = format!(":{}", listener["Port"]);
+    let mut owners = BTreeMap::new();
     for service in listener["Services"].as_array()? {
         for host in service["Hosts"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             let name = &service["Name"];

@@ -33,7 +33,8 @@ fn every_route_is_an_operation_of_its_own() {
     let document = document(ROUTES);
     let mut ids = BTreeSet::new();
     for route in ROUTES {
-        let (template, method) = (route.pattern.template(), route.method.as_str().to_ascii_lowercase());
+        let template = route.pattern.template();
+        let method = route.method.as_str().to_ascii_lowercase();
         let operation = &document["paths"][template][&method];
         let id = operation["operationId"].as_str().unwrap_or_else(|| panic!("{method} {template} is not there"));
         assert!(ids.insert(id), "two operations are called {id}");

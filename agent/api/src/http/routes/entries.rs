@@ -32,6 +32,7 @@ pub(super) const fn change(
 
 /// A change of the keys of gossip, which any agent can have all members make.
 pub(super) const fn change_key(method: Method) -> Entry {
-    let (pattern, permission) = ("/v1/operator/keyring", Permission::Write(Resource::Keyring));
+    let pattern = "/v1/operator/keyring";
+    let permission = Permission::Write(Resource::Keyring);
     Entry { method, pattern, permission, body: Body::Json, served_by: Agent, handler: keyring::change }
 }

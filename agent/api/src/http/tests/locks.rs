@@ -181,7 +181,8 @@ fn a_session_lives_twice_its_ttl_unless_it_is_to_be_exact() {
 #[test]
 fn a_key_is_locked_and_given_back() {
     let world = &mut World::small();
-    let (a, b) = (created(world, ""), created(world, ""));
+    let a = created(world, "");
+    let b = created(world, "");
     let entry = |lock_index, flags, session: &str, at| {
         let session = if session.is_empty() { String::new() } else { format!(r#","Session":"{session}""#) };
         format!(
@@ -224,7 +225,8 @@ fn a_key_is_locked_and_given_back() {
 #[test]
 fn what_a_session_held_stays_free_for_its_lock_delay() {
     let world = &mut World::small();
-    let (a, b) = (created(world, ""), created(world, r#"{"Behavior":"delete","LockDelay":"2m","NodeChecks":[]}"#));
+    let a = created(world, "");
+    let b = created(world, r#"{"Behavior":"delete","LockDelay":"2m","NodeChecks":[]}"#);
     check(&format!("PUT /v1/kv/kept?acquire={a}\nv"), world, "200 true");
     check(&format!("PUT /v1/kv/gone?acquire={b}\nv"), world, "200 true");
     // The check of the node fails, but these two sessions do not depend on it.
@@ -246,7 +248,8 @@ fn what_a_session_held_stays_free_for_its_lock_delay() {
 #[test]
 fn a_stale_sequencer_writes_nothing() {
     let world = &mut World::small();
-    let (a, b) = (created(world, ""), created(world, ""));
+    let a = created(world, "");
+    let b = created(world, "");
     check("GET /v1/lock/sequencer/", world, "400 Missing key name");
     check("GET /v1/lock/sequencer/l/k", world, "404 ");
     check(&format!("PUT /v1/kv/l/k?acquire={a}"), world, "200 true");

@@ -119,7 +119,8 @@ fn a_query_is_carried_out_by_name_and_by_id() {
 fn who_asks_is_told_to_whoever_carries_it_out() {
     let world = World::small();
     let mut asked = call("GET /v1/query/a/b/execute?near=_ip&limit=7&connect=1&stale&index=5");
-    (asked.agent, asked.source) = (Some("client".into()), Some([10, 0, 0, 7].into()));
+    asked.agent = Some("client".into());
+    asked.source = Some([10, 0, 0, 7].into());
     let Plan::Read(read) = world.plan(&asked) else { panic!("a read") };
     assert_eq!(read.blocking, None, "executing a query never blocks");
     let execution = Execution {

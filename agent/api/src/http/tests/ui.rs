@@ -113,7 +113,8 @@ fn a_proxy_counts_for_what_it_stands_before() {
             r#"200 {{"Protocol":"{protocol}","TransparentProxy":{transparent},"Upstreams":{up},"Downstreams":{down},"FilteredByACLs":false}}"#
         )
     };
-    let (web, db) = (neighbour("web", r#"["a\u003cb"]"#, 0, true), neighbour("db", "null", 1, false));
+    let web = neighbour("web", r#"["a\u003cb"]"#, 0, true);
+    let db = neighbour("db", "null", 1, false);
     check(&topology("db"), world, &shown("tcp", false, &web, "[]"));
     check(&topology("web"), world, &shown("tcp", true, "[]", &db));
     check(&topology("nobody"), world, &shown("tcp", false, "[]", "[]"));

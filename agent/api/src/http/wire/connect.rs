@@ -33,7 +33,8 @@ pub(super) fn encode_with(
     intermediates: &[Bytes],
     encoding: &Encoding,
 ) -> Encoded {
-    let (pretty, intermediates) = (encoding.pretty, intermediates.iter().map(|der| pem::certificate(der)));
+    let pretty = encoding.pretty;
+    let intermediates = intermediates.iter().map(|der| pem::certificate(der));
     match &encoding.form {
         Form::Pem => {
             let mut roots = WireRoots::of(authority, rotation).roots.into_iter().map(|root| root.root_cert);

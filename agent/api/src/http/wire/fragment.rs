@@ -163,10 +163,12 @@ mod tests {
         ) {
             let mut texts = vec![String::new(); 6];
             let mut fragments: Vec<_> = texts.iter().map(|text| fragment(text, gzip)).collect();
-            let (mut body, mut responses) = (Bytes::new(), Vec::new());
+            let mut body = Bytes::new();
+            let mut responses = Vec::new();
             for (changes, is_in_use) in versions {
                 for (at, new) in changes {
-                    (fragments[at], texts[at]) = (fragment(&new, gzip), new);
+                    fragments[at] = fragment(&new, gzip);
+                    texts[at] = new;
                 }
                 body = join(&mut fragments, body, gzip);
                 let items: Vec<&str> = texts.iter().map(String::as_str).filter(|text| !text.is_empty()).collect();

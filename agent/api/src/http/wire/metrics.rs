@@ -52,7 +52,8 @@ impl<'a> Aggregate<'a> {
     fn of(row: &'a Row<Sample>, telemetry: &Telemetry) -> Option<Self> {
         let Sample { count, sum, squares: _, min, max } = row.value;
         let name = telemetry.event(row.name).filter(|_| count > 0)?;
-        let (mean, stddev) = (row.value.mean(), row.value.deviation());
+        let mean = row.value.mean();
+        let stddev = row.value.deviation();
         Some(Self { name, count, rate: sum / INTERVAL.as_secs_f64(), sum, min, max, mean, stddev, labels: labels(row) })
     }
 }
@@ -180,7 +181,9 @@ mod tests {
     #[test]
     fn a_bucket_counts_what_is_below_it() {
         let mut histogram = Histogram { sum: 0.75, ..Histogram::default() };
-        (histogram.buckets[2], histogram.buckets[9], histogram.buckets[14]) = (5, 1, 2);
+        histogram.buckets[2] = 5;
+        histogram.buckets[9] = 1;
+        histogram.buckets[14] = 2;
         let lines = buckets("x", &histogram);
         for line in [
             r#"x_bucket{le="0.0005"} 0"#,

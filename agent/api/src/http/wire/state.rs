@@ -93,7 +93,8 @@ pub(super) fn cut(text: &str, max: usize) -> &str {
 impl<'a> WireStanding<'a> {
     fn of(standing: &'a Standing, with_history: bool) -> Self {
         let Standing { instance, check, history } = standing;
-        let (service, status) = (&*instance.service, instance.status());
+        let service = &*instance.service;
+        let status = instance.status();
         let reason = |check: &'a Check| Reason {
             id: &check.id,
             name: &check.name,

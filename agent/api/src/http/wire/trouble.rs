@@ -77,7 +77,8 @@ impl WireTrouble {
     /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
     #[must_use]
     pub fn of_agent(node: &str, condition: &Condition) -> Self {
-        let (Condition { name, status, detail }, kind) = (condition, condition.kind());
+        let Condition { name, status, detail } = condition;
+        let kind = condition.kind();
         Self {
             status: status.as_str().to_owned(),
             kind: Self::AGENT.to_owned(),

@@ -28,7 +28,8 @@ impl Bench {
     }
 
     fn apply(&mut self, command: Command) {
-        let (mut store, applied) = (self.view.store.clone(), Index(self.view.applied.0 + 1));
+        let mut store = self.view.store.clone();
+        let applied = Index(self.view.applied.0 + 1);
         let touched = store.apply(applied, &Entry { time_ms: 0, id: 0, command }).touched;
         self.view = Arc::new(View { store, applied, ..View::default() });
         self.hub.published(Arc::clone(&self.view), &touched, &mut self.answers);
@@ -233,7 +234,8 @@ fn a_subscriber_gets_only_the_node_that_changed_or_went() {
         bench.finish();
         let (_, found) = bench.answers.pop().unwrap();
         let (nodes, rows): (Option<Vec<Arc<str>>>, _) = postcard::take_from_bytes(&found.encoded.body).unwrap();
-        let (nodes, rows) = (nodes.unwrap(), Restore::whole(rows).unwrap());
+        let nodes = nodes.unwrap();
+        let rows = Restore::whole(rows).unwrap();
         assert_eq!((&nodes[..], rows.sizes().instances), (&[node.into()][..], instances));
         part.apply_delta(&nodes, &rows);
         version = found.index.0;
@@ -303,7 +305,8 @@ proptest! {
             let found = find(view, &LocalView::default(), (&key.0, &key.1, &key.2), "dc1");
             (found.index, text(&found.encoded), found.filtered)
         };
-        let (mut states, mut seen) = (vec![read(&bench.view)], String::new());
+        let mut states = vec![read(&bench.view)];
+        let mut seen = String::new();
         bench.wait(1, key.clone(), Index(0));
         for step in steps.into_iter().chain(vec![Step::Evaluate; 4]) {
             match step {

@@ -107,7 +107,8 @@ impl<'a> Invitation<'a> {
             ensure(host, Token { grants: shared.grants.clone(), expires_ms: shared.expires_ms, ..token(DNS_TOKEN) })
                 .await?;
         }
-        let (secret, expires_ms) = (receipt_secret(&agent, machine), Some(self.receipt_expires_ms));
+        let secret = receipt_secret(&agent, machine);
+        let expires_ms = Some(self.receipt_expires_ms);
         ensure(host, Token { secret, expires_ms, ..token(RECEIPT) }).await
     }
 }

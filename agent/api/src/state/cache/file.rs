@@ -95,7 +95,8 @@ impl Entries {
             return None;
         }
         let date = |age: Duration| unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let (mut floor, mut views) = (self.floor, Vec::new());
+        let mut floor = self.floor;
+        let mut views = Vec::new();
         for (scope, view) in self.views.iter() {
             let Some(held) = view.held(now).filter(|_| view.wanted) else {
                 floor = floor.max(view.index);
@@ -106,12 +107,13 @@ impl Entries {
         }
         let remote = self.remote.iter().filter(|(_, view)| !view.is_missing()).map(
             |(key, RemoteView { rows, requested, .. })| {
-                let (datacenter, confirmed_unix_ms) =
-                    (rows.datacenter.to_string(), date(rows.age_after(requested.age(now))));
+                let datacenter = rows.datacenter.to_string();
+                let confirmed_unix_ms = date(rows.age_after(requested.age(now)));
                 (RemoteHeader { key: key.clone(), datacenter, confirmed_unix_ms }, Arc::clone(&rows.store))
             },
         );
-        let (token_digest, token_expires_ms) = (digest(&self.token), self.token_expires_ms);
+        let token_digest = digest(&self.token);
+        let token_expires_ms = self.token_expires_ms;
         Some(Snapshot {
             header: Header { token_digest, token_expires_ms, history: self.position.history, floor },
             views,
@@ -159,7 +161,8 @@ impl Entries {
             self.attach(scope, CachedView { needs_whole: header.history.is_none(), ..view });
         }
         self.position.reached = self.position.confirmed;
-        (self.token_expires_ms, self.changed) = (header.token_expires_ms, false);
+        self.token_expires_ms = header.token_expires_ms;
+        self.changed = false;
         Ok(())
     }
 }

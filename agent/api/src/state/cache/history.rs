@@ -92,7 +92,8 @@ impl Position {
         if let Some(index) = stamp.index.filter(|index| *index >= self.index) {
             self.history = stamp.history.or(self.history);
             if index > self.index {
-                (self.index, self.reached) = (index, Confirmation::new(now, Duration::ZERO));
+                self.index = index;
+                self.reached = Confirmation::new(now, Duration::ZERO);
             }
         }
         relation

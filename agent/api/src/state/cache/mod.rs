@@ -237,7 +237,8 @@ impl Entries {
             match view.watch {
                 Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
                     view.index = index.unwrap_or(view.index);
-                    (view.confirmed, view.live) = (view.confirmed.max(confirmed), true);
+                    view.confirmed = view.confirmed.max(confirmed);
+                    view.live = true;
                 }
                 // Its last update was older than the view. A new watch at that time would have got the same one.
                 Watch::Closed if view.live => drop(self.unwatched.insert(scope.clone())),
@@ -275,7 +276,9 @@ impl Entries {
         self.fetches.service_names = None;
         self.unwatched.clear();
         self.changed |= self.wanted > 0;
-        (self.wanted, self.floor, self.token_expires_ms) = (0, self.position.index, None);
+        self.wanted = 0;
+        self.floor = self.position.index;
+        self.token_expires_ms = None;
     }
 
     /// Drops all views if they are for another token.
@@ -298,7 +301,8 @@ impl Entries {
     /// Inserts a view, and evicts others to make room.
     fn attach(&mut self, scope: Scope, mut view: CachedView) {
         if view.bytes() > BUDGET.bytes {
-            (view.rows, view.watch) = (None, Watch::Refused);
+            view.rows = None;
+            view.watch = Watch::Refused;
         }
         // A template matches any number of names.
         let query = if let Scope::Prepared(name) = &scope { view.query(name) } else { None };
@@ -354,7 +358,8 @@ impl Entries {
                 && view.is_sorted(scope, self.sorts_by_distance)
                 && view.located.is_none_or(|located| now.since(located) >= interval())
             {
-                (view.needs_whole, view.watch) = (true, Watch::Closed);
+                view.needs_whole = true;
+                view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
         }
@@ -372,7 +377,8 @@ impl Entries {
     /// The current server does not watch this view.
     pub fn refused(&mut self, scope: &Scope) {
         if let Some(view) = self.views.get_mut(scope) {
-            (view.watch, view.live) = (Watch::Refused, false);
+            view.watch = Watch::Refused;
+            view.live = false;
         }
     }
 

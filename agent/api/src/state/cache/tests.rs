@@ -49,7 +49,8 @@ fn tell(parts: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
 
 #[test]
 fn a_part_follows_what_comes_and_what_goes() {
-    let (mut parts, mut catalog) = (Entries::default(), catalog(&["a", "b"]));
+    let mut parts = Entries::default();
+    let mut catalog = catalog(&["a", "b"]);
     let nodes = |parts: &mut Entries, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
     parts.follow_another();
     parts.heard(at(10));
@@ -74,7 +75,8 @@ fn a_part_follows_what_comes_and_what_goes() {
 
 #[test]
 fn a_server_that_is_behind_takes_nothing_back() {
-    let (mut parts, mut catalog) = (Entries::default(), catalog(&["a"]));
+    let mut parts = Entries::default();
+    let mut catalog = catalog(&["a"]);
     let old = Arc::new(catalog.part(&scope("web")));
     parts.follow_another();
     parts.keep(scope("web"), Arc::clone(&old), at(10));
@@ -88,7 +90,8 @@ fn a_server_that_is_behind_takes_nothing_back() {
 
 #[test]
 fn what_the_agent_has_written_is_not_read_from_older_parts() {
-    let (mut parts, catalog) = (Entries::default(), catalog(&["a"]));
+    let mut parts = Entries::default();
+    let catalog = catalog(&["a"]);
     parts.follow_another();
     parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
     tell(&mut parts, &catalog, at(10));
@@ -114,7 +117,8 @@ fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_tak
 
 #[test]
 fn parts_outlive_the_agent_for_the_same_token() {
-    let (mut parts, catalog) = (Entries::default(), catalog(&["a"]));
+    let mut parts = Entries::default();
+    let catalog = catalog(&["a"]);
     parts.heed("secret");
     parts.heard(at(100));
     parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
@@ -195,7 +199,9 @@ fn an_outdated_server_changes_neither_rows_nor_age() {
 
 #[test]
 fn a_removed_service_stays_removed_after_its_view_is_evicted() {
-    let (mut cache, outdated, mut current) = (Entries::default(), Server::new(&["a"], 5), Server::new(&["a"], 10));
+    let mut cache = Entries::default();
+    let outdated = Server::new(&["a"], 5);
+    let mut current = Server::new(&["a"], 10);
     apply(&mut current.catalog, Command::Deregister(Deregister::Node("a".into())));
     current.fetch(&mut cache, "web", 10);
     assert_eq!(outdated.fetch(&mut cache, "web", 11), Some((0, 1)));
@@ -235,7 +241,8 @@ fn a_new_history_replaces_the_old_one_for_good() {
     let new_cluster = History { cluster: Uuid::from_u128(2 << 100), restore: None };
     let restored = History { restore: Some(7), ..FIRST };
     for (history, nodes) in [(new_cluster, &["x"][..]), (restored, &["x", "y", "z"])] {
-        let (old, new) = (Server::new(&["a", "b"], 10), Server { history, ..Server::new(nodes, 12) });
+        let old = Server::new(&["a", "b"], 10);
+        let new = Server { history, ..Server::new(nodes, 12) };
         let mut cache = watching(&old);
         new.heartbeat(&mut cache, 12);
         assert!(cache.last(&scope("web"), at(12)).is_none(), "the token may have other permissions now");
@@ -266,7 +273,8 @@ fn a_denial_drops_the_rows_and_an_outdated_server_does_not_bring_them_back() {
 
 #[test]
 fn an_idle_view_is_watched_again_when_it_is_wanted() {
-    let (mut cache, later) = (watching(&Server::new(&["a"], 10)), at(11) + IDLE);
+    let mut cache = watching(&Server::new(&["a"], 10));
+    let later = at(11) + IDLE;
     cache.follow_another();
     assert_eq!(cache.watches(later), []);
     cache.want(scope("web"), later);

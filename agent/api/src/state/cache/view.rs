@@ -73,7 +73,9 @@ impl CachedView {
     /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
     pub(super) fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
         let Some((rows, how)) = rows else {
-            (self.rows, self.watch, self.live) = (None, Watch::Refused, false);
+            self.rows = None;
+            self.watch = Watch::Refused;
+            self.live = false;
             return true;
         };
         let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
@@ -101,7 +103,8 @@ impl CachedView {
             // An open watch compares with the previous rows, and would miss a change back to them.
             self.watch = Watch::Closed;
         }
-        (self.rows, self.last_change) = (Some((Arc::new(store), version)), last_change);
+        self.rows = Some((Arc::new(store), version));
+        self.last_change = last_change;
         true
     }
 }

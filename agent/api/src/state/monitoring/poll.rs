@@ -119,7 +119,8 @@ impl Poll {
         let within = |time: Option<Instant>, span| time.is_some_and(|time| now.since(time) < span);
         let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();
         self.shared = if voters > 1 { Some(now) } else { self.shared };
-        let (check, recorded) = (self.target.check(), self.target.status());
+        let check = self.target.check();
+        let recorded = self.target.status();
         let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
         if limit.is_some() && store.protects_subject_of(check) {
             self.protected = Some(now);

@@ -75,7 +75,9 @@ impl Tally {
         });
         let zone = &report.zone[..report.zone.floor_char_boundary(TEXT_MAX)];
         monitor.is_assigned &= monitor.zone == zone && monitor.may == *may;
-        (monitor.zone, monitor.may, monitor.last_heard) = (zone.to_owned(), may.clone(), now);
+        monitor.zone = zone.to_owned();
+        monitor.may = may.clone();
+        monitor.last_heard = now;
         if !monitor.is_assigned {
             return Response::NotReady;
         }
@@ -241,7 +243,8 @@ impl Tally {
 
 /// Gives a target its first three monitors, from different zones if possible. One that refuses it keeps it, but does not count.
 fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
-    let (id, check) = (poll.target.id(), poll.target.check());
+    let id = poll.target.id();
+    let check = poll.target.check();
     // The instances of a service have the same monitors, which can then compare them.
     let seed = if poll.is_reachability() { hash(0, &check.service_name.folded()) } else { id };
     let own_node = check.node.folded();
@@ -251,7 +254,8 @@ fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
         **node != own_node && poll.target.permits(&monitor.may)
     });
     ranked.sort_by_cached_key(|(node, _)| hash(seed, node));
-    let (mut old, mut zones) = (std::mem::take(&mut poll.ballots), Vec::new());
+    let mut old = std::mem::take(&mut poll.ballots);
+    let mut zones = Vec::new();
     while zones.len() < MONITORS_PER_TARGET && !ranked.is_empty() {
         let (node, monitor) =
             ranked.remove(ranked.iter().position(|(_, monitor)| !zones.contains(&&monitor.zone)).unwrap_or(0));

@@ -77,7 +77,8 @@ impl Worker {
                     let (passing, critical) =
                         if matches!(test, Test::Connect(..)) { (0, 0) } else { config.thresholds() };
                     spec.success_before_passing = passing + 1;
-                    (spec.failures_before_warning, spec.failures_before_critical) = (critical + 1, critical + 1);
+                    spec.failures_before_warning = critical + 1;
+                    spec.failures_before_critical = critical + 1;
                     self.checks.begin(now, &target.to_string().into(), Arc::new(spec), None);
                     self.checks.continue_from(&target.to_string(), status.unwrap_or(Status::Passing));
                 }

@@ -146,7 +146,8 @@ impl Role {
         }
         let cluster =
             Algorithm::chosen_by(cluster).cluster_id(lineage::next(cluster, self.rng.uuid()), members.voters.len());
-        let (snapshot, vote) = (claim.snapshot, claim.vote);
+        let snapshot = claim.snapshot;
+        let vote = claim.vote;
         let writes = vec![
             Write::Cluster(cluster),
             Write::Integrity(Integrity::Intact),

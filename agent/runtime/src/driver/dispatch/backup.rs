@@ -37,7 +37,8 @@ impl Dispatcher {
     /// The reply to the client, when no server gives the archive.
     pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, Pieces), Reply> {
         let seat = self.seat().ok_or_else(crowded)?;
-        let (until, token) = (clock::now() + CALL_TIMEOUT, self.speakers.secret_for(token));
+        let until = clock::now() + CALL_TIMEOUT;
+        let token = self.speakers.secret_for(token);
         let archived = match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until))
             .await
         {
@@ -156,7 +157,8 @@ impl Dispatcher {
         let Some(_seat) = self.seat() else { return crowded() };
         let facts = Arc::clone(&self.handle.facts);
         let unpack = move |input| {
-            let (datacenter, http) = (Some(facts.config.datacenter.as_str()), &facts.config.http_config);
+            let datacenter = Some(facts.config.datacenter.as_str());
+            let http = &facts.config.http_config;
             snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
         let Snapshot { store, report, source, meta, .. } = match pieces::read(body, ARCHIVE_MAX, unpack).await {
@@ -190,7 +192,8 @@ fn crowded() -> Reply {
 /// A view as an archive that is written while it is sent, with its index and age.
 fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, Pieces) {
     let freshness = Freshness::of(&view, clock::now());
-    let (known_leader, last_contact_ms) = (freshness.known_leader, freshness.age_ms(consistency));
+    let known_leader = freshness.known_leader;
+    let last_contact_ms = freshness.age_ms(consistency);
     let saved = Saved { index: view.applied, known_leader, last_contact_ms };
     let source =
         archive::Source { datacenter: Some(host.facts().config.datacenter.clone()), cluster: host.client.cluster() };

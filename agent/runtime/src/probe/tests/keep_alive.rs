@@ -51,7 +51,8 @@ async fn respond(stream: &mut TcpStream, response: &str) {
 async fn only_checks_that_opt_in_share_a_connection_until_it_expires() {
     for (scheme, protocol) in [("http", None), ("https", Some("http/1.1")), ("https", Some("h2"))] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, prober) = (listener.local_addr().unwrap(), Prober::new(None, None));
+        let address = listener.local_addr().unwrap();
+        let prober = Prober::new(None, None);
         let url = format!("{scheme}://{address}/");
         tokio::spawn(count_connections(listener, protocol));
         let steps = [("close", "1"), ("keep-alive", "2"), ("Keep-Alive", "2"), ("close", "3"), ("keep-alive", "2")];
@@ -62,7 +63,8 @@ async fn only_checks_that_opt_in_share_a_connection_until_it_expires() {
         assert_eq!(body(&prober, probe(&url, "keep-alive", true)).await.unwrap(), "4");
         let mut post = probe(&url, "keep-alive", true);
         if let Probe::Http { method, follow_redirects, .. } = &mut post {
-            (*method, *follow_redirects) = ("POST".to_owned(), false);
+            *method = "POST".to_owned();
+            *follow_redirects = false;
         }
         assert_eq!(body(&prober, post).await.unwrap(), "5");
         let verifying = probe(&format!("https://{address}/"), "keep-alive", false);
@@ -75,7 +77,8 @@ async fn only_checks_that_opt_in_share_a_connection_until_it_expires() {
 #[tokio::test]
 async fn a_closed_connection_fails_no_check_but_a_stopped_service_does() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, prober) = (format!("http://{}/", listener.local_addr().unwrap()), Prober::new(None, None));
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let prober = Prober::new(None, None);
     let server = tokio::spawn(async move {
         // It closes while idle, or just as the next request arrives.
         for last in [None, Some(""), Some("HTTP/1.1 408 Request Timeout\r\n\r\n"), None] {
@@ -105,7 +108,8 @@ async fn several_dead_connections_cause_one_timeout() {
         }
         count_connections(listener, None).await;
     });
-    let (prober, patient) = (Prober::new(None, None), check.clone());
+    let prober = Prober::new(None, None);
+    let patient = check.clone();
     tokio::join!(body(&prober, patient.clone()), body(&prober, patient.clone()));
     if let Probe::Http { timeout, .. } = &mut check {
         *timeout = Duration::from_millis(100);

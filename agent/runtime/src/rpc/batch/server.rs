@@ -49,7 +49,8 @@ pub(in crate::rpc) async fn serve(
 }
 
 async fn read(body: Incoming) -> Result<Vec<Bytes>, BadBody> {
-    let (mut frames, mut requests) = (Frames::new(body, MESSAGE_MAX), Vec::new());
+    let mut frames = Frames::new(body, MESSAGE_MAX);
+    let mut requests = Vec::new();
     while let Some(request) = frames.next().await? {
         if requests.len() == CALLS_MAX {
             return Err(BadBody::TooLong);

@@ -157,7 +157,8 @@ async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open
     for ends_upload in [true, false] {
         let (address, upstream) = proxy(Protocol::Http, &[holding_instance(u32::MAX), holding_instance(u32::MAX)]);
         upstream.pick().unwrap().report(Outcome::Success);
-        let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
+        let mut client = raw_http2_client(address).await;
+        let mut calls = Vec::new();
         for _ in 0..10 {
             let (response, upload) = client.send_request(grpc_request("").map(drop), ends_upload).unwrap();
             calls.push((response.await.unwrap(), upload));
@@ -178,7 +179,8 @@ async fn an_instance_that_refuses_gets_no_more_than_its_share() {
     let refusing = instance(|stream| reset_streams(stream, h2::Reason::REFUSED_STREAM));
     let (address, upstream) = proxy(Protocol::Http, &[holding_instance(u32::MAX), refusing]);
     upstream.set_zone("");
-    let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
+    let mut client = raw_http2_client(address).await;
+    let mut calls = Vec::new();
     for _ in 0..200 {
         calls.extend(client.send_request(grpc_request("").map(drop), true).unwrap().0.await);
     }
@@ -204,8 +206,8 @@ async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
         [(Protocol::Tcp, &[""], 1), (Protocol::Http, &[BODY], 1), (Protocol::Http, &[EVENTS], 0)]
     {
         let idle_timeout = if protocol == Protocol::Tcp { 2 * SHORT } else { Duration::ZERO };
-        let (options, (listener, listen)) =
-            (UpstreamOptions { idle_timeout, ..UpstreamOptions::default() }, loopback());
+        let options = UpstreamOptions { idle_timeout, ..UpstreamOptions::default() };
+        let (listener, listen) = loopback();
         let upstream = upstream_with(options, protocol, listen, &[scripted(script).0, scripted(script).0]);
         tokio::spawn(serve_upstream(
             Arc::new(listener),

@@ -60,8 +60,8 @@ impl Federation {
     #[track_caller]
     fn assert_no_nxdomain(&mut self) {
         for from in 0..self.datacenters {
-            let (node, to) =
-                (self.running_node(from), name((from + 1 + self.pick(self.datacenters - 1)) % self.datacenters));
+            let node = self.running_node(from);
+            let to = name((from + 1 + self.pick(self.datacenters - 1)) % self.datacenters);
             for name in [format!("{to}.service.{to}.consul."), "next.query.consul.".to_owned()] {
                 assert_ne!(self.world.look_up_nodes(node, name.clone()), Some(Vec::new()), "{name} at node {node}");
             }
@@ -87,7 +87,8 @@ impl Federation {
     /// Deletes a token. Each datacenter then drops it, or the primary names that datacenter.
     #[track_caller]
     fn assert_revocation(&mut self) {
-        let (token, node) = (self.tokens[0], self.running_node(self.primary));
+        let token = self.tokens[0];
+        let node = self.running_node(self.primary);
         self.delete_token(node);
         let deadline = self.world.now + REVOCATION_TIME;
         while self.deleted.contains(&token) {
@@ -121,7 +122,8 @@ impl Federation {
 
     /// A token that was deleted after the backup is reported.
     fn restore_primary(&mut self) {
-        let (backup, token) = (self.backup(), self.tokens.remove(0));
+        let backup = self.backup();
+        let token = self.tokens.remove(0);
         self.must(self.primary, Delete, &format!("/v1/acl/token/{}", accessor(token)), &Value::Null);
         self.settle();
         assert!(self.world.restore_backup(self.client(self.primary), backup));
@@ -147,7 +149,8 @@ impl Federation {
 
     /// The former primary returns with its old configuration, and is then made a secondary.
     fn promote(&mut self) {
-        let (old, new) = (self.primary, (self.primary + 1) % self.datacenters);
+        let old = self.primary;
+        let new = (self.primary + 1) % self.datacenters;
         self.servers(old).into_iter().for_each(|server| self.world.crash(server, true));
         self.primary = new;
         let others = (0..self.datacenters - 1).map(|step| (new + step) % self.datacenters).collect::<Vec<_>>();
@@ -257,7 +260,8 @@ fn a_lost_datacenter_stays_known_to_restarted_agents_and_to_a_new_server() {
 #[test]
 fn a_server_without_its_leader_takes_no_name_back_in_time() {
     let mut all = Federation::with_services(1, 2);
-    let (local, leader) = (all.world.nodes_of(0), all.world.leader_of(1).unwrap());
+    let local = all.world.nodes_of(0);
+    let leader = all.world.leader_of(1).unwrap();
     let lagging = all.servers(1).into_iter().find(|server| *server != leader).unwrap();
     let majority = Vec::from_iter(all.world.nodes_of(1).into_iter().filter(|node| *node != lagging));
     all.world.net.partition(&[&[lagging], &majority]);
@@ -274,7 +278,8 @@ fn a_server_without_its_leader_takes_no_name_back_in_time() {
 #[test]
 fn an_unknown_datacenter_is_cached_for_a_second() {
     let mut all = Federation::with_services(1, 2);
-    let (client, servers) = (all.client(0), all.servers(0));
+    let client = all.client(0);
+    let servers = all.servers(0);
     assert_eq!(all.world.look_up_remote(client, "a", 7), Some(Vec::new()));
     all.world.net.partition(&[&[client], &servers]);
     assert_eq!(all.world.look_up_remote(client, "b", 7), Some(Vec::new()));

@@ -90,8 +90,10 @@ impl Federation {
 
     /// Sends a write to any agent, for any datacenter. Its rows have that datacenter in their names.
     fn write(&mut self) {
-        let (from, to) = (self.pick(self.datacenters), self.pick(self.datacenters));
-        let (node, dc) = (self.running_node(from), name(to));
+        let from = self.pick(self.datacenters);
+        let to = self.pick(self.datacenters);
+        let node = self.running_node(from);
+        let dc = name(to);
         self.counter += 1;
         let number = self.counter;
         match self.pick(8) {
@@ -339,7 +341,8 @@ fn a_cut_off_datacenter_serves_itself_and_catches_up() {
 fn the_agents_of_a_secondary_stay_trusted_when_the_primary_replaces_its_root() {
     replay::each(2, "wan", |seed| {
         let mut all = Federation::new(seed, 2);
-        let (nodes, client) = (all.world.nodes_of(1), all.client(1));
+        let nodes = all.world.nodes_of(1);
+        let client = all.client(1);
         all.world.run(10 * SECOND);
         let first = all.world.trusted_roots(0).remove(0);
         all.world.rotate_root(all.world.leader_of(0).expect("a leader"));

@@ -111,8 +111,8 @@ impl Bootstrap<'_> {
         if !settings.envoy_prometheus_bind_addr.is_empty() {
             clusters.extend(self.prometheus_backend.map(|address| local(PROMETHEUS_BACKEND, address)));
             let backend = if self.prometheus_backend.is_some() { PROMETHEUS_BACKEND } else { ADMIN };
-            let (address, path) =
-                (endpoint::resolve(&settings.envoy_prometheus_bind_addr)?, json!({"path": self.scrape_path}));
+            let address = endpoint::resolve(&settings.envoy_prometheus_bind_addr)?;
+            let path = json!({"path": self.scrape_path});
             listeners.push(listener("envoy_prometheus_metrics", address, &path, backend, "/stats/prometheus"));
         }
         if !settings.envoy_stats_bind_addr.is_empty() {

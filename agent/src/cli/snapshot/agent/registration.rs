@@ -39,7 +39,8 @@ impl<'a> Registration<'a> {
 
     /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
     pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
-        let (mut is_registered, mut logged) = (false, None);
+        let mut is_registered = false;
+        let mut logged = None;
         loop {
             let health = status.borrow_and_update().health(clock::unix_ms());
             let reported = self.report(&mut is_registered, health).await;
@@ -76,7 +77,8 @@ impl<'a> Registration<'a> {
 
     /// The service stays registered: if it vanished with the process, the end of backups would go unnoticed.
     pub(super) async fn report_stop(&self) {
-        let (path, id) = (self.settings.path.display(), &self.id);
+        let path = self.settings.path.display();
+        let id = &self.id;
         let output = format!(
             "lictor snapshot agent for {path} was stopped; start it again, or run on its machine: lictor services deregister -id={id}"
         );

@@ -163,7 +163,8 @@ impl<'a> Saver<'a> {
         let began_ms = unix_ms();
         // First, since they may be what fills the disk.
         let cleaned = self.directory.remove_partial(began_ms.saturating_sub(SAVE_TIMEOUT.as_secs() * 1000));
-        let (path, progress) = (self.directory.next_path(began_ms)?, Progress::hidden());
+        let path = self.directory.next_path(began_ms)?;
+        let progress = Progress::hidden();
         let query = self.settings.stale.then(|| ("stale", String::new()));
         let saved = timeout(SAVE_TIMEOUT, download::save(self.client, query.as_slice(), &path, &progress)).await;
         let saved = saved.map_err(|_elapsed| AttemptError::Timeout)??;

@@ -149,7 +149,8 @@ impl Given {
 
     /// Takes every valid key, and returns the first error.
     fn add(&mut self, block: config_file::Block) -> Result<(), SettingsError> {
-        let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
+        let mut values = BTreeMap::new();
+        let mut errors = Vec::new();
         for (key, text) in block.values.into_iter().filter(|(key, _)| !IGNORED_KEYS.contains(&key.as_str())) {
             let origin = format!("{}: snapshot_agent.{key}", block.file);
             match KEYS.iter().find(|(_, known)| *known == key) {

@@ -50,7 +50,8 @@ impl Status {
     /// Notes a snapshot of any saver. An older one changes nothing: a restore brings back an earlier value of the lock.
     pub(super) fn note_snapshot(&mut self, at_ms: u64, now_ms: u64) {
         if at_ms <= now_ms + CLOCK_SKEW_MS && Some(at_ms) > self.last_ms(now_ms) {
-            (self.last_ms, self.save_error) = (Some(at_ms), None);
+            self.last_ms = Some(at_ms);
+            self.save_error = None;
         }
     }
 

@@ -11,7 +11,8 @@ async fn flags_describe_a_proxy_and_mistakes_end_it() {
     let mesh = Mesh::new(1).await;
     mesh.intentions("db", json!([{"Name": "web", "Action": "allow"}])).await;
     let rules = r#"service "db" { policy = "write" } service "db-proxy" { policy = "write" }"#;
-    let (db_token, web_token) = (mesh.secure.token("db", rules).await, mesh.token("web").await);
+    let db_token = mesh.secure.token("db", rules).await;
+    let web_token = mesh.token("web").await;
     let flags = format!("-service=db -listen={}:8443 -service-addr=127.0.0.1:{}", mesh.ip(21), echo_server().await);
     let mut db = mesh.proxy(&mesh.b, &db_token, &format!("{flags} -register"));
     let _web = mesh.proxy(&mesh.a, &web_token, &format!("-service=web -upstream=db:{}", mesh.upstream(9000)));

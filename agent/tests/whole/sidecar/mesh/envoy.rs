@@ -53,7 +53,8 @@ async fn check_traffic(mesh: &Mesh) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn envoy_connects_to_the_built_in_proxy() {
     let Some(program) = program() else { return };
-    let (mesh, mut proxies) = (Mesh::new(1).await, Vec::new());
+    let mesh = Mesh::new(1).await;
+    let mut proxies = Vec::new();
     configure(&mesh).await;
     for (host, protocol) in (21..).zip(PROTOCOLS) {
         proxies.push(mesh.sidecar(&mesh.b, protocol, host, &format!("-port={}", server(protocol).await)).await);
@@ -69,7 +70,8 @@ async fn envoy_connects_to_the_built_in_proxy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_built_in_proxy_connects_to_envoy_sidecars_and_gateways() {
     let Some(program) = program() else { return };
-    let (mesh, mut proxies) = (Mesh::new(1).await, Vec::new());
+    let mesh = Mesh::new(1).await;
+    let mut proxies = Vec::new();
     configure(&mesh).await;
     for (host, protocol) in (21..).zip(PROTOCOLS) {
         let token = mesh.register(&mesh.b, protocol, host, server(protocol).await, json!({})).await;

@@ -39,7 +39,8 @@ impl Mesh {
         let secure = Secure::new(servers).await;
         let flags = ["-grpc-port=8502", "-hcl=leave_on_terminate = false"];
         let client = |host, name| secure.agent(host, name, &secure.invited(name), &flags);
-        let (a, b) = (client(11, "a"), client(12, "b"));
+        let a = client(11, "a");
+        let b = client(12, "b");
         secure.joined(&a).await;
         secure.joined(&b).await;
         Self { secure, a, b }
@@ -72,14 +73,16 @@ impl Mesh {
 
     /// Runs a command of the operator; `line` is separated by blanks.
     fn command(&self, line: &str) -> (i32, String, String) {
-        let (token, mut words) = (format!("-token={}", self.secure.root), line.split(' ').collect::<Vec<_>>());
+        let token = format!("-token={}", self.secure.root);
+        let mut words = line.split(' ').collect::<Vec<_>>();
         words.insert(if words[0] == "connect" { 3 } else { 2 }, &token);
         tokio::task::block_in_place(|| lictor(Some(&self.a), &words))
     }
 
     /// `lictor sidecar -connect` for a program that runs in this test.
     async fn sidecar(&self, agent: &Agent, service: &str, host: u8, flags: &str) -> Sidecar {
-        let (token, ip) = (self.token(service).await, self.ip(host));
+        let token = self.token(service).await;
+        let ip = self.ip(host);
         let own = format!("-connect -name={service} -address={ip} -upstream-bind={ip} -check=none -drain=1s");
         let sidecar = Sidecar::start(&self.secure.cluster, &format!("{} -token={token} {own} {flags}", at(agent)), &[]);
         sidecar.logs("the public listener is at").await;
@@ -139,7 +142,8 @@ impl Mesh {
 /// `/flaky` fails every other time.
 async fn http_server(body: String) -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (port, has_failed) = (listener.local_addr().unwrap().port(), Arc::new(AtomicBool::new(false)));
+    let port = listener.local_addr().unwrap().port();
+    let has_failed = Arc::new(AtomicBool::new(false));
     let service = service_fn(move |request: http::Request<Incoming>| {
         let fails = request.uri().path() == "/flaky" && !has_failed.fetch_xor(true, Ordering::Relaxed);
         let mut response = http::Response::builder().status(if fails { 500 } else { 200 });
@@ -148,12 +152,14 @@ async fn http_server(body: String) -> u16 {
         for (name, value) in request.headers() {
             response = response.header(format!("seen-{name}"), value);
         }
-        let (response, is_slow) = (response.body(body.clone()).unwrap(), request.uri().path() == "/slow");
+        let response = response.body(body.clone()).unwrap();
+        let is_slow = request.uri().path() == "/slow";
         async move { if is_slow { std::future::pending().await } else { Ok::<_, Infallible>(response) } }
     });
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (stream, service) = (TokioIo::new(stream), service.clone());
+            let stream = TokioIo::new(stream);
+            let service = service.clone();
             tokio::spawn(
                 async move { auto::Builder::new(TokioExecutor::new()).serve_connection(stream, service).await },
             );

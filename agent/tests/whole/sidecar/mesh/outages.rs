@@ -65,7 +65,8 @@ async fn no_request_fails_during_a_rotation_restarts_of_agents_and_the_loss_of_a
     is_rotated(&mesh, &mesh.a, "web", (mesh.ip(CLIENT), 21000).into()).await;
     check(&mesh, "the rotation").await;
 
-    let (fails, recovers) = ("fails and is retried", "works again");
+    let fails = "fails and is retried";
+    let recovers = "works again";
     notices(&web, fails, || mesh.a.kill()).await;
     notices(&web, recovers, || mesh.a.start()).await;
     check(&mesh, "a restart of the client's agent").await;

@@ -28,7 +28,8 @@ async fn requests_follow_the_discovery_chain() {
         route("/flaky", json!({"ServiceSubset": "v1", "RetryOnStatusCodes": [500]})),
     ];
     mesh.write(json!({"Kind": "service-router", "Name": "api", "Routes": routes})).await;
-    let (_v1, v2) = (mesh.instance("api", 21, "-meta=v=1").await, mesh.instance("api", 22, "-meta=v=2").await);
+    let _v1 = mesh.instance("api", 21, "-meta=v=1").await;
+    let v2 = mesh.instance("api", 22, "-meta=v=2").await;
     let _spare = mesh.instance("spare", 23, "").await;
     let _web = mesh.sidecar(&mesh.a, "web", CLIENT, "-upstream=api:9000").await;
     mesh.reaches(9000, "/old/", 21).await;

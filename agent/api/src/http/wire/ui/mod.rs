@@ -23,7 +23,8 @@ const SUMMARY: usize = 512;
 
 /// All nodes, in the form that the endpoint needs.
 pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding) -> Encoded {
-    let (pretty, filter) = (encoding.pretty, encoding.filter.as_deref());
+    let pretty = encoding.pretty;
+    let filter = encoding.filter.as_deref();
     Encoded::json(match &encoding.form {
         Form::Overview => go::to_vec(&Overview::of(nodes), pretty, SUMMARY),
         _ => {
@@ -129,7 +130,9 @@ pub(in crate::http) struct Overview<'a> {
 
 impl<'a> Overview<'a> {
     fn of(dumps: &'a [NodeDump]) -> Self {
-        let (mut nodes, mut services, mut checks) = (Tally::default(), BTreeMap::new(), BTreeMap::new());
+        let mut nodes = Tally::default();
+        let mut services = BTreeMap::new();
+        let mut checks = BTreeMap::new();
         fn named<'a, 'm>(tallies: &'m mut BTreeMap<&'a str, Tally<'a>>, name: &'a str) -> &'m mut Tally<'a> {
             tallies.entry(name).or_insert_with(|| Tally { name, ..Tally::default() })
         }

@@ -203,7 +203,8 @@ pub(in crate::http) struct Listed<'s> {
 
 impl<'s> Listed<'s> {
     fn of(sum: &'s Sum<'_>) -> Self {
-        let (connected_with_proxy, connected_with_gateway) = (sum.proxied.is_some(), !sum.gateways.is_empty());
+        let connected_with_proxy = sum.proxied.is_some();
+        let connected_with_gateway = !sum.gateways.is_empty();
         Self { summary: Summary::of(sum), connected_with_proxy, connected_with_gateway }
     }
 }
