@@ -39,25 +39,21 @@ pub struct Bridge {
 
 impl Bridge {
     /// How far the move is.
-    #[must_use]
     pub const fn phase(&self) -> Phase {
         self.phase
     }
 
     /// Consul's addresses and credentials in JSON. Empty once a stopped bridge has removed its mirrors.
-    #[must_use]
     pub const fn connection(&self) -> &Secret {
         &self.connection
     }
 
     /// Of its last change.
-    #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
     /// Changes the phase, unless the bridge has changed meanwhile.
-    #[must_use]
     pub fn enter(&self, phase: Phase) -> Command {
         Command::Bridge(Some(self.index), BridgeCommand::Set(phase, self.connection.clone()))
     }
@@ -86,7 +82,6 @@ pub enum BridgeCommand {
 impl Node {
     /// Whether it is a copy from the other cluster of a move.
     #[doc(hidden)]
-    #[must_use]
     pub fn is_mirror(&self) -> bool {
         self.meta.contains_key(MIRROR)
     }
@@ -95,7 +90,6 @@ impl Node {
 impl Command {
     /// Whether it writes data whose home is Consul.
     #[doc(hidden)]
-    #[must_use]
     pub fn belongs_to_consul(&self, store: &Store) -> bool {
         store.defers_to_consul()
             && match self {

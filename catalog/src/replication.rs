@@ -128,7 +128,6 @@ fn differences<'a, K: Ord + Clone, V: PartialEq + Clone>(
 
 impl SharedRows {
     /// The rows that these changes put.
-    #[must_use]
     pub fn from_changes(changes: &[SharedChange]) -> Self {
         let mut rows = Self::default();
         for change in changes {
@@ -145,14 +144,12 @@ impl SharedRows {
     }
 
     /// Whether they are of a datacenter with ACLs.
-    #[must_use]
     pub fn has_acls(&self) -> bool {
         self.acl.is_founded()
     }
 
     /// What turns `old` into these rows: deletions first, then each row after those that it links to. The work is
     /// proportional to the changes if both are states of one store.
-    #[must_use]
     pub fn changes_since(&self, old: &Self) -> Vec<SharedChange> {
         let before = &old.acl;
         let after = &self.acl;
@@ -183,14 +180,12 @@ impl SharedRows {
     }
 
     /// Names the rows that a copy of `primary` would delete or change.
-    #[must_use]
     pub fn lost_to(&self, primary: &Self) -> Vec<String> {
         self.lost_at(primary, 0)
     }
 
     /// As [`Self::lost_to`], without the tokens that have expired at this Unix time.
     #[doc(hidden)]
-    #[must_use]
     pub fn lost_at(&self, primary: &Self, now_ms: u64) -> Vec<String> {
         let entry = |kind: Kind, name: &str| self.entries.get(kind, name).map(|_| format!("{kind} {name:?}"));
         let lost = |change: SharedChange| match change {
@@ -222,20 +217,17 @@ impl SharedRows {
 
 impl Store {
     /// The rows that this datacenter shares, or has copied.
-    #[must_use]
     pub fn shared_rows(&self) -> SharedRows {
         SharedRows { acl: self.acl().clone(), entries: self.mesh.entries.clone() }
     }
 
     /// Rises with every change of the shared rows and the roots.
-    #[must_use]
     pub fn shared_index(&self) -> Index {
         let ca = self.authority().map_or(Index(0), |authority| authority.modify_index);
         self.acl().index().max(self.mesh.entries.index).max(ca)
     }
 
     /// Whether anything was written to the shared rows, beyond those that every datacenter has.
-    #[must_use]
     pub fn has_shared_rows(&self) -> bool {
         // All other rows of access control are written with a token that descends from the first.
         self.acl().bootstrapped() != Index(0) || !self.mesh.entries.rows().is_empty()
@@ -244,7 +236,6 @@ impl Store {
 
 impl Command {
     /// Whether it writes something that only a primary datacenter may.
-    #[must_use]
     pub fn is_shared(&self, store: &Store) -> bool {
         let is_shared = |key: &AclKey| match key {
             AclKey::Policy(_) | AclKey::Role(_) => true,

@@ -255,7 +255,6 @@ pub fn finish(
 }
 
 /// Decodes a message. Never panics, and allocates in proportion to the message only.
-#[must_use]
 pub fn read(message: &[u8], asker: impl Into<Asker>, settings: &Settings) -> Read {
     match screen(message, || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1)) {
         Ok(Message { metadata, mut queries, edns, .. }) => {
@@ -395,7 +394,6 @@ impl Question {
     }
 
     /// The part of the catalog that the answer needs; `None` when it needs none.
-    #[must_use]
     pub fn scope(&self) -> Option<Scope> {
         self.asked.scope(self.query.query_type())
     }
@@ -454,7 +452,6 @@ impl Question {
     }
 
     /// The question as recursors are asked it, and over which transport.
-    #[must_use]
     pub fn to_recursors(&self) -> (Message, Transport) {
         let mut message = Message::query();
         message.metadata.recursion_desired = self.sent.recursion_desired;

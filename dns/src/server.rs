@@ -166,7 +166,6 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
 
     /// The request handler, for use under another hickory server. It shares this server's recursion cache and its
     /// limits on pending queries.
-    #[must_use]
     pub fn handler(&self) -> Handler<S, F> {
         Handler(Arc::clone(&self.0))
     }

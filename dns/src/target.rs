@@ -17,7 +17,6 @@ pub struct Target {
 
 impl Target {
     /// Takes a service's own name, or one of its names in the domain. A port number after it is ignored.
-    #[must_use]
     pub fn parse(text: &str, settings: &Settings) -> Option<Self> {
         let host = text.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(host, _)| host);
         let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), ..Self::default() });
@@ -35,13 +34,11 @@ impl Target {
         Some(Self { service, tag, port, datacenter: asked.elsewhere })
     }
 
-    #[must_use]
     pub fn service(&self) -> &str {
         &self.service
     }
 
     /// `None` for the agent's own.
-    #[must_use]
     pub fn datacenter(&self) -> Option<&str> {
         self.datacenter.as_deref()
     }

@@ -38,9 +38,6 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
 }
 
 /// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
-///
-/// # Errors
-/// [`Stranger`].
 pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
     match &asked.scope {
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
@@ -49,16 +46,12 @@ pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &Asked
 }
 
 /// The reverse of [`write_news`](crate::rpc::write_news).
-///
-/// # Errors
-/// [`Malformed`].
 pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
     decode_with_rows(bytes)
 }
 
 impl Speakers {
     /// Whether rows that were shown to this token may be shown again while no server can be asked.
-    #[must_use]
     pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
         let expiry = self.told(secret, Instant(0), now_ms).and_then(|(caller, _)| caller.expires_ms);
         !self.enabled() || self.config().down != DownPolicy::Deny && expiry.is_none_or(|expiry| now_ms < expiry)

@@ -5,7 +5,6 @@ use std::io;
 
 /// The reason without the error's number: `no such file or directory`, `connection refused`. Spelled as Consul prints
 /// it, since scripts look for it.
-#[must_use]
 pub fn cause(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(number) => Errno::from_raw(number).desc().to_lowercase(),

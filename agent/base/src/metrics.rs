@@ -23,7 +23,6 @@ pub struct Sample {
 
 impl Sample {
     /// The summary of `count` increments by one.
-    #[must_use]
     pub const fn ones(count: u64) -> Self {
         let sum = count as f64;
         Self { count, sum, squares: sum, min: 1.0, max: 1.0 }
@@ -42,13 +41,11 @@ impl Sample {
         self.squares += other.squares;
     }
 
-    #[must_use]
     pub const fn mean(&self) -> f64 {
         if self.count == 0 { 0.0 } else { self.sum / self.count as f64 }
     }
 
     /// The standard deviation of a sample (n - 1), as in go-metrics.
-    #[must_use]
     pub fn deviation(&self) -> f64 {
         let count = self.count as f64;
         let divisor = count * (count - 1.0);
@@ -72,7 +69,6 @@ pub struct Histogram {
 impl Histogram {
     /// The position of the bucket that a duration falls into.
     #[doc(hidden)]
-    #[must_use]
     pub fn bucket(seconds: f64) -> usize {
         BOUNDS.partition_point(|bound| *bound < seconds)
     }
@@ -88,7 +84,6 @@ impl Histogram {
     }
 
     #[doc(hidden)]
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
@@ -103,7 +98,6 @@ pub struct Row<T> {
 }
 
 impl<T> Row<T> {
-    #[must_use]
     pub const fn new(name: &'static str, value: T) -> Self {
         Self { name, labels: Vec::new(), value }
     }
@@ -184,13 +178,11 @@ impl Default for Telemetry {
 
 impl Telemetry {
     /// The whole name of a gauge; `None` when it is filtered out.
-    #[must_use]
     pub fn gauge(&self, name: &str) -> Option<String> {
         self.join(&[&self.prefix, &self.hostname, name])
     }
 
     /// The whole name of a counter or sample; `None` when it is filtered out.
-    #[must_use]
     pub fn event(&self, name: &str) -> Option<String> {
         self.join(&[&self.prefix, name])
     }

@@ -1,7 +1,6 @@
 //! "Did you mean": finds the known word that is nearest to an unknown one.
 
 /// The nearest known word, if it is near enough: at most two typos, or one per four letters.
-#[must_use]
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let (distance, best) = known.into_iter().map(|known| (distance(word, known), known)).min()?;
     (distance <= 2.max(word.chars().count() / 4) && distance < word.chars().count()).then_some(best)

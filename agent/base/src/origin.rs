@@ -18,7 +18,6 @@ pub struct Origins {
 impl Origins {
     /// The reason to refuse a write that a page of another site has requested. `host` is the host that the request was sent
     /// to: if that name is not this agent's, the other site may have pointed it at the agent.
-    #[must_use]
     pub fn refuse(&self, origin: &str, host: &str) -> Option<String> {
         let own = || is_same(origin, host) && self.is_own(name(host));
         if origin.is_empty() || own() || self.allows(origin) {

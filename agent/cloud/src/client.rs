@@ -81,8 +81,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// # Errors
-    /// [`ClientError`].
     pub fn new(settings: &Settings) -> Result<Self, ClientError> {
         let tls = settings.tls().map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
         let builder = || {
@@ -100,18 +98,12 @@ impl Client {
     }
 
     /// Sends a request and reads the response, whatever its status.
-    ///
-    /// # Errors
-    /// [`ClientError`].
     pub async fn send(&self, request: Request<Bytes>, limits: Limits) -> Result<Response<Bytes>, ClientError> {
         read(self.open(request, limits.timeout).await?, limits.size).await
     }
 
     /// As [`Self::send`], but repeats a request within its timeout while the server asks for that: by the status 429,
     /// by `Retry-After`, or by a refusal whose body `is_throttling`.
-    ///
-    /// # Errors
-    /// [`ClientError`].
     pub async fn send_with_backoff(
         &self,
         request: Request<Bytes>,

@@ -78,7 +78,6 @@ const ANY_INTERFACE: &str = "*";
 
 impl Host {
     /// A machine with these addresses, each on an interface that is up.
-    #[must_use]
     pub fn new(hostname: &str, addresses: &[(&str, IpAddr)]) -> Self {
         let interfaces = addresses.iter().map(|(name, ip)| Interface {
             name: (*name).to_owned(),
@@ -90,7 +89,6 @@ impl Host {
     }
 
     /// A machine that matches every template. It is used to check a configuration independently of the machine.
-    #[must_use]
     pub fn any() -> Self {
         let v4 = Ipv4Addr::new(10, 0, 0, 1);
         let v6 = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 /// An address or URL whose host is this machine if it names none, as in `:9000` and `http://:8500/`.
-#[must_use]
 pub fn with_host(address: &str) -> Cow<'_, str> {
     let start = address.find("://").map_or(0, |scheme| scheme + "://".len());
     let authority = address[start..].split(['/', '?', '#']).next().unwrap_or_default();
@@ -18,7 +17,6 @@ pub fn with_host(address: &str) -> Cow<'_, str> {
 }
 
 /// The host and port of `host`, `host:port`, `:port`, `v6`, `[v6]` and `[v6]:port`. `None` for any other text.
-#[must_use]
 pub fn split(address: &str) -> Option<(&str, Option<u16>)> {
     let address = address.trim();
     let (host, port) = match (address.strip_prefix('['), address.rsplit_once(':')) {
@@ -33,7 +31,6 @@ pub fn split(address: &str) -> Option<(&str, Option<u16>)> {
 }
 
 /// As [`split`] where a port is required, so that `::1:80` has one.
-#[must_use]
 pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.trim().rsplit_once(':')?;
     let (host, None) = split(host)? else { return None };
@@ -47,7 +44,6 @@ fn is_ipv6(host: &str) -> bool {
 }
 
 /// The path of `unix:///path` or `unixgram:///path`.
-#[must_use]
 pub fn unix_path(address: &str) -> Option<&str> {
     address.strip_prefix("unix://").or_else(|| address.strip_prefix("unixgram://"))
 }

@@ -55,9 +55,6 @@ fn listed(raw: &Raw) -> &[Value] {
 }
 
 /// Decodes one entry from HCL, or from JSON if the text begins with a brace. It is not validated.
-///
-/// # Errors
-/// [`EntryError`].
 pub fn parse(text: &str) -> Result<ConfigEntry, EntryError> {
     let object = file::parse_once(text).map_err(EntryError::Syntax)?;
     Ok(ConfigEntry::decode(&Value::Object(object))?)

@@ -14,7 +14,6 @@ pub struct Facts {
 }
 
 impl Facts {
-    #[must_use]
     pub fn new(node_id: Uuid, config: Resolved) -> Self {
         Self { node_id, node_name: NodeName::from(config.node_name.as_str()), config }
     }

@@ -28,7 +28,6 @@ pub enum Format {
 
 impl Format {
     /// The format with this name, as in `-config-format`.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "hcl" => Some(Self::Hcl),

@@ -126,7 +126,6 @@ pub fn switch(name: &'static str, help: impl Into<StyledStr>) -> Arg {
 }
 
 /// Gives `agent` all its flags.
-#[must_use]
 pub fn arguments(command: Command) -> Command {
     let path = |name: &'static str, help: &'static str| {
         Arg::new(name)

@@ -102,7 +102,6 @@ pub struct Resolved {
 
 impl Resolved {
     /// Whether `bootstrap` is set, which `-dev` implies silently.
-    #[must_use]
     pub const fn bootstraps(&self) -> bool {
         self.bootstrap && !self.dev
     }
@@ -165,7 +164,6 @@ pub struct AclConfig {
 impl AclConfig {
     /// Whether what no rule covers is allowed, as everything is without access control.
     #[doc(hidden)]
-    #[must_use]
     pub const fn allows_by_default(&self) -> bool {
         !self.enabled || self.open
     }
@@ -198,7 +196,6 @@ pub struct AgentTokens {
 
 impl AgentTokens {
     /// The one that counts for the agent's own node.
-    #[must_use]
     pub fn for_agent(&self) -> &Secret {
         if self.agent.reveal().is_empty() { &self.default } else { &self.agent }
     }
@@ -353,7 +350,6 @@ pub struct Syslog {
 
 impl Syslog {
     /// By the facility's name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         const NAMES: &str = "KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP";
         let name = name.to_ascii_uppercase();
@@ -379,7 +375,6 @@ pub enum LogLevel {
 
 impl LogLevel {
     /// The level with this name, regardless of case.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "trace" => Some(Self::Trace),
@@ -392,7 +387,6 @@ impl LogLevel {
     }
 
     /// The name in capitals, as in Consul's output.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Trace => "TRACE",

@@ -72,9 +72,6 @@ pub struct CaSettings {
 
 impl CaSettings {
     /// Reads the settings; absent ones get their defaults.
-    ///
-    /// # Errors
-    /// [`BadSigning`].
     pub fn read(config: &Object<'_>) -> Result<Self, BadSigning> {
         let bits = config.number("PrivateKeyBits", u32::MAX.into())?.unwrap_or_default();
         let key_kind = match (config.string("PrivateKeyType")?.as_str(), u32::try_from(bits).unwrap_or_default()) {
@@ -103,9 +100,6 @@ impl CaSettings {
     }
 
     /// As [`Self::read`], with the settings of this provider.
-    ///
-    /// # Errors
-    /// [`BadSigning`].
     pub fn of(provider: &str, config: &Object<'_>) -> Result<Self, BadSigning> {
         let mut settings = Self::read(config)?;
         if provider == VAULT {

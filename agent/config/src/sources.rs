@@ -70,9 +70,6 @@ impl Sources {
     }
 
     /// Repeats [`Self::load`], before the agent has started.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     #[doc(hidden)]
     pub fn load_again(&mut self, host: &Host) -> Result<Resolved, ConfigError> {
         let config;

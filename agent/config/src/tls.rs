@@ -36,7 +36,6 @@ pub struct TlsFace {
 }
 
 impl TlsFace {
-    #[must_use]
     pub const fn has_authorities(&self) -> bool {
         self.ca_file.is_some() || self.ca_path.is_some()
     }

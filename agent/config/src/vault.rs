@@ -112,7 +112,6 @@ impl VaultSettings {
     }
 
     /// Whether a login sends the content of a server's file.
-    #[must_use]
     pub fn sends_files(&self) -> bool {
         matches!(&self.credentials, Some(Credentials::Login { files, .. }) if !files.is_empty())
     }

@@ -65,7 +65,6 @@ fn lenient<T>(value: Result<T, ConfigError>, warnings: &mut Vec<String>) -> Opti
 
 impl WanConfig {
     /// The settings of an agent that has none for other datacenters.
-    #[must_use]
     pub const fn defaults(config: &Resolved) -> Self {
         Self {
             advertise: config.addresses.advertise,
@@ -137,7 +136,6 @@ impl WanConfig {
     }
 
     /// The configuration of the WAN pool, without keys.
-    #[must_use]
     pub fn gossip(&self, nonce_seed: [u8; 12]) -> GossipConfig {
         let Probes { gossip_interval, interval, timeout, suspicion_mult } = self.probes;
         GossipConfig {

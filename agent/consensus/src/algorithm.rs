@@ -35,7 +35,6 @@ impl Algorithm {
     pub const ALL: [Self; 2] = [Self::Raft, Self::Paxos];
 
     /// The value of `consensus` in the configuration.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Raft => "raft",
@@ -43,14 +42,12 @@ impl Algorithm {
         }
     }
 
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
     /// The id of a cluster that begins with this choice and so many servers; `drawn` is random. It is a UUID of version
     /// 4 with Raft, and of version 8 with Paxos. One server alone runs Raft whatever it has chosen.
-    #[must_use]
     pub fn cluster_id(self, drawn: Uuid, servers: usize) -> Uuid {
         let marked = drawn.as_u128() & !RUNS_PAXOS | if servers > 1 { RUNS_PAXOS } else { 0 };
         match self {
@@ -60,22 +57,17 @@ impl Algorithm {
     }
 
     /// What the first servers of a cluster chose.
-    #[must_use]
     pub fn chosen_by(cluster: Uuid) -> Self {
         if cluster.get_version() == Some(Version::Custom) { Self::Paxos } else { Self::Raft }
     }
 
     /// What a cluster runs.
-    #[must_use]
     pub fn of(cluster: Uuid) -> Self {
         if cluster.as_u128() & RUNS_PAXOS == 0 { Self::Raft } else { Self::chosen_by(cluster) }
     }
 
     /// Whether a server that is configured with this may belong to a cluster. One that fell back to Raft takes both, so
     /// that no configuration must be edited in the middle of a recovery.
-    ///
-    /// # Errors
-    /// [`Mismatch`].
     pub fn fits(self, cluster: Uuid) -> Result<(), Mismatch> {
         let running = Self::of(cluster);
         if self == running || self == Self::chosen_by(cluster) {
@@ -90,7 +82,6 @@ impl Algorithm {
     ///
     /// Since the log starts above zero, every later server receives a snapshot, and with it the members. None replays
     /// the log from its beginning, which does not name them.
-    #[must_use]
     pub fn bootstrap(self, members: &Members) -> Snapshot {
         match self {
             Self::Raft => raft::bootstrap(members),

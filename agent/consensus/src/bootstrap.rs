@@ -69,13 +69,11 @@ pub enum Message {
 }
 
 impl Message {
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(FORMAT, self)
     }
 
     /// `None` for anything that is not such a message.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let message = decode(FORMAT, bytes)?;
         match &message {
@@ -232,7 +230,6 @@ impl Bootstrap {
         self.joined = Some(cluster);
     }
 
-    #[must_use]
     pub const fn has_joined(&self) -> bool {
         self.joined.is_some()
     }
@@ -250,13 +247,11 @@ impl Bootstrap {
     }
 
     /// Bound by a promise: this server must not join another cluster.
-    #[must_use]
     pub const fn is_bound(&self) -> bool {
         self.promise.promised.is_some()
     }
 
     /// Why there is no cluster yet, for the log and for `lictor info`; `None` once started.
-    #[must_use]
     pub fn waiting(&self) -> Option<String> {
         if self.started {
             return None;

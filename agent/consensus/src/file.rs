@@ -55,9 +55,6 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
 pub const ORPHANED: &str = "orphaned";
 
 /// Renames a file to `*.orphaned`, without replacing an earlier one.
-///
-/// # Errors
-/// The system's error.
 pub fn orphan(file: &Path) -> io::Result<()> {
     let mut name = file.with_added_extension(ORPHANED);
     while name.try_exists()? {
@@ -79,7 +76,6 @@ pub struct FileDirectory {
 
 impl FileDirectory {
     /// Touches no file yet.
-    #[must_use]
     pub fn beside(database: &Path) -> Self {
         Self { path: directory(database).to_owned(), watermark: OnceLock::new() }
     }

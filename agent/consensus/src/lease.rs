@@ -32,7 +32,6 @@ pub struct Lease {
 
 impl Lease {
     /// `tick` must be that of the engine. The multiplier has no effect.
-    #[must_use]
     pub fn new(tick: Duration, _multiplier: u32) -> Self {
         // A voter also counts the tick during which the request arrived, hence one less.
         let span = tick * (ELECTION_TICKS - 1);
@@ -52,7 +51,6 @@ impl Lease {
     }
 
     /// When this request was sent, unless it was answered or dropped.
-    #[must_use]
     pub fn asked_at(&self, ask: u64) -> Option<Instant> {
         self.asks.get(&ask).map(|(at, _)| *at)
     }

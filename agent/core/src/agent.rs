@@ -95,7 +95,6 @@ pub struct Parts {
 }
 
 impl Agent {
-    #[must_use]
     pub fn new(parts: Parts) -> Self {
         let Parts { facts, mut gossip, mut role, owned } = parts;
         gossip.set_retry_join(&facts.config.join.names());
@@ -138,7 +137,6 @@ impl Agent {
     }
 
     /// When [`Agent::finish`] has to be called even if nothing happens.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let parts = [
             self.gossip.deadline(),
@@ -329,7 +327,6 @@ impl Agent {
         }
     }
 
-    #[must_use]
     pub const fn role(&self) -> Option<&Role> {
         self.role.as_ref()
     }
@@ -559,7 +556,6 @@ impl Agent {
     }
 
     /// Counters since the start.
-    #[must_use]
     pub fn counts(&self) -> Counts {
         let GossipCounts { packets_refused, packets_malformed, requests_refused, dials_dropped, unhealthy } =
             self.gossip.counts();
@@ -576,7 +572,6 @@ impl Agent {
 }
 
 /// What an agent announces in its tags.
-#[must_use]
 pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> {
     let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: role.map(Role::tags) }.tags();
     tags.extend(role.into_iter().flat_map(|role| role.cluster_tags().pairs()));

@@ -171,18 +171,12 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
 }
 
 /// Reads a backup, and checks all of it before returning it.
-///
-/// # Errors
-/// [`Unfit`].
 pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
     let (Manifest { meta, .. }, state) = read(input, read_state)?;
     Backup::new(meta, state)
 }
 
 /// Reads an archive, and passes `state.bin` to `decode`. The result is returned once all checksums were verified.
-///
-/// # Errors
-/// [`Unfit`].
 pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Manifest, T), Unfit> {
     let mut tar = tar::Archive::new(GzDecoder::new(input).take(ARCHIVE_MAX));
     let mut meta = None;
@@ -234,9 +228,6 @@ fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
 }
 
 /// Decodes lictor's own `state.bin`.
-///
-/// # Errors
-/// [`Unfit`].
 pub fn read_state(entry: &mut dyn Read) -> Result<Restore, Unfit> {
     let mut restore = Restore::new();
     let mut piece = vec![0; PIECE];

@@ -34,7 +34,6 @@ impl ConditionMonitor {
 }
 
 /// The condition of an agent that cannot join through `member`.
-#[must_use]
 pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
     let kind = match error {
         JoinError::Refused(JoinRefused::Key | JoinRefused::NeedsKey | JoinRefused::NoKey) => ConditionKind::GossipKey,

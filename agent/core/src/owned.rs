@@ -95,7 +95,6 @@ impl Owned {
 
     /// As [`Self::start`], with other ports to assign than the default ones.
     #[doc(hidden)]
-    #[must_use]
     pub fn start_with(
         settings: Settings,
         ports: Option<lictor_local::PortRanges>,
@@ -142,7 +141,6 @@ impl Owned {
         self.changed = true;
     }
 
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let sync = self.sync.deadline().filter(|_| !self.silent);
         let untold = self.untold.first().map(|untold| untold.until);
@@ -155,7 +153,6 @@ impl Owned {
         self.local.view()
     }
 
-    #[must_use]
     pub fn node(&self) -> Arc<Node> {
         Arc::clone(self.local.node())
     }
@@ -279,7 +276,6 @@ impl Owned {
     }
 
     /// Number of checks whose status keeps changing.
-    #[must_use]
     pub fn flapping(&self) -> usize {
         self.local.flapping()
     }

@@ -19,7 +19,6 @@ pub struct Digest {
 
 impl Digest {
     /// Takes as long as encoding the store.
-    #[must_use]
     pub fn of(store: &Store) -> Self {
         Self { version: DIGEST_VERSION, index: store.index(), hash: store.hash() }
     }

@@ -35,19 +35,16 @@ const JOIN_INTERVAL: Duration = Duration::from_secs(30);
 const LOG: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
-#[must_use]
 pub fn has_pool(member: &Member) -> bool {
     member.tags.contains_key(PORT_TAG)
 }
 
 /// Whether this member of the LAN is a live server that knows another datacenter.
-#[must_use]
 pub fn is_federated(member: &Member) -> bool {
     member.is_live() && member.tags.contains_key(FEDERATED_TAG)
 }
 
 /// As [`is_federated`], also for one that has failed.
-#[must_use]
 pub fn was_federated(member: &Member) -> bool {
     member.status != MemberStatus::Left && member.tags.contains_key(FEDERATED_TAG)
 }
@@ -78,8 +75,6 @@ impl WanPool {
         self.gossip.allow_plaintext(plaintext);
     }
 
-    /// # Errors
-    /// [`BadKey`].
     pub fn new(facts: Arc<Facts>, config: GossipConfig, me: Identity, rng: Rng, now: Instant) -> Result<Self, BadKey> {
         let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: None }.tags();
         tags.insert("acls".to_owned(), u8::from(facts.config.acl.enabled).to_string());

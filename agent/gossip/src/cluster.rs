@@ -69,7 +69,6 @@ impl Gossip {
 
     /// Whether this agent is with the live servers of another cluster than that.
     #[doc(hidden)]
-    #[must_use]
     pub fn excludes(&self, lineage: Lineage) -> bool {
         self.is_foreign(Some(lineage)) && self.has_servers()
     }

@@ -55,7 +55,6 @@ impl GossipConfig {
         (self.reconnect_timeout / 8).clamp(Duration::from_secs(1), Duration::from_secs(60))
     }
 
-    #[must_use]
     pub fn lan(datacenter: &str, nonce_seed: [u8; 12]) -> Self {
         Self {
             datacenter: datacenter.to_owned(),

@@ -223,7 +223,6 @@ impl Gossip {
     /// The coordinate that a member last reported, after [`Self::record_coordinates`]. Until its first probe it is that
     /// of a new member, with the largest error.
     #[doc(hidden)]
-    #[must_use]
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
         let own = self.coordinate()?;
         let others = self.coordinates.as_ref()?;
@@ -231,13 +230,11 @@ impl Gossip {
     }
 
     /// The current identity of this agent; the counter rises when it was declared dead and came back.
-    #[must_use]
     pub fn me(&self) -> Identity {
         *self.swim.identity()
     }
 
     /// All known members and this agent, by name; those that failed or left are included until they are reaped.
-    #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let mut members: Vec<Member> = self.table.members().cloned().collect();
         members.push(Member {
@@ -255,13 +252,11 @@ impl Gossip {
         self.phase == Phase::Present
     }
 
-    #[must_use]
     pub fn counts(&self) -> GossipCounts {
         GossipCounts { unhealthy: self.probing.unhealthy(), ..self.counts }
     }
 
     /// This agent's network coordinate; `None` if coordinates are off.
-    #[must_use]
     pub fn coordinate(&self) -> Option<Coordinate> {
         self.config.coordinates.then(|| self.vivaldi.coordinate())
     }
@@ -275,7 +270,6 @@ impl Gossip {
     }
 
     /// When [`Self::timer`] wants to be called next.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.deadline()
     }

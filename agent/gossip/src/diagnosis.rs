@@ -120,7 +120,6 @@ impl Symptoms {
 
 impl Gossip {
     #[doc(hidden)]
-    #[must_use]
     pub fn diagnosis(&mut self, now: Instant) -> Diagnosis {
         if self.table.living() == 0 {
             self.symptoms.fallbacks = None;

@@ -26,7 +26,6 @@ pub struct ClusterHistory {
 
 impl ClusterHistory {
     /// Reads what [`Self::lines`] has written, and skips all other lines.
-    #[must_use]
     pub fn parse(text: &str) -> Self {
         let values = |key: &'static str| text.lines().filter_map(move |line| line.strip_prefix(key));
         let server = |value: &str| {
@@ -58,7 +57,6 @@ impl ClusterHistory {
     }
 
     /// Whether the agent has left this cluster because it had no live server.
-    #[must_use]
     pub fn has_lost(&self, cluster: Lineage) -> bool {
         self.lost_clusters.contains(&cluster)
     }

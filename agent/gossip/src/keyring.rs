@@ -16,15 +16,11 @@ const KEYS_MAX: usize = 16;
 pub struct Key(Vec<u8>);
 
 impl Key {
-    #[must_use]
     pub fn reveal(&self) -> &[u8] {
         &self.0
     }
 
     /// The key, if it can encrypt.
-    ///
-    /// # Errors
-    /// [`BadKey`].
     pub fn checked(self) -> Result<Self, BadKey> {
         Cipher::new(&self).map(|_usable| self)
     }
@@ -60,9 +56,6 @@ pub enum KeyOrder {
 
 impl KeyOrder {
     /// Whether a member with these keys could carry it out.
-    ///
-    /// # Errors
-    /// [`KeyRefused`].
     #[doc(hidden)]
     pub fn check(&self, keys: &[Key]) -> Result<(), KeyRefused> {
         Keyring::new(keys).or(Err(KeyRefused::Length))?.obey(self, true)

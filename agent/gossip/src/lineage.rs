@@ -18,13 +18,11 @@ const TEXT_LENGTH: usize = 18;
 pub struct Lineage([u8; 8]);
 
 impl Lineage {
-    #[must_use]
     pub const fn of(cluster: Uuid) -> Self {
         Self(cluster.as_u64_pair().0.to_be_bytes())
     }
 
     /// Reads what [`fmt::Display`] writes, or a whole cluster ID.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut digits = text.get(..TEXT_LENGTH)?.chars().filter(|digit| *digit != '-');
         let number = digits.try_fold(0_u64, |number, digit| Some(number << 4 | u64::from(digit.to_digit(16)?)))?;

@@ -28,7 +28,6 @@ pub(super) struct Link {
 impl Gossip {
     /// The members of other clusters that this agent was joined with. None of them counts as a server.
     #[doc(hidden)]
-    #[must_use]
     pub fn foreign_members(&self) -> Vec<Member> {
         let all = self.links.values().flat_map(|link| &link.members);
         let mut members: Vec<_> = all.filter(|member| self.table.shown(member.id).is_none()).cloned().collect();

@@ -99,7 +99,6 @@ impl Announcement {
 
 impl UserEvent {
     /// Consul's index of a list that ends with this event: the halves of its id, one against the other.
-    #[must_use]
     pub fn index(&self) -> u64 {
         let (upper, lower) = self.id.as_u64_pair();
         upper ^ lower

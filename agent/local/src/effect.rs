@@ -36,7 +36,6 @@ pub enum Write {
 
 impl Write {
     /// Which record it is about.
-    #[must_use]
     pub const fn key(&self) -> &RecordKey {
         match self {
             Self::Put { key, .. } | Self::Remove(key) => key,

@@ -24,7 +24,6 @@ impl Default for Heard {
 
 impl Heard {
     /// What readers see.
-    #[must_use]
     pub fn recent(&self) -> Arc<[Arc<UserEvent>]> {
         Arc::clone(&self.recent)
     }

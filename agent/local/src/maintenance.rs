@@ -64,7 +64,6 @@ pub(super) enum Mode {
 impl Change {
     /// The service (empty for the node) whose maintenance or drain this change ends.
     #[doc(hidden)]
-    #[must_use]
     pub fn resumes(&self) -> Option<&str> {
         self.mode().filter(|(_, mode)| *mode == Mode::Serving).map(|(service_id, _)| service_id)
     }

@@ -32,13 +32,11 @@ pub struct RecordKey {
 }
 
 impl RecordKey {
-    #[must_use]
     pub fn new(kind: RecordKind, id: &str) -> Self {
         Self { kind, id: folded(id).into_owned() }
     }
 
     /// The unique name of the record.
-    #[must_use]
     pub fn name(&self) -> String {
         let kind = match self.kind {
             RecordKind::Service => "service",

@@ -6,33 +6,26 @@ use crate::checks::{CheckSpec, Placement, SpecError};
 use lictor_catalog::model::CheckId;
 use lictor_catalog::{Service, Status};
 
-#[must_use]
 pub fn service(service: Service, token: String) -> Write {
     registration(service, token, false)
 }
 
 /// A service, which goes with another one if it `is_sidecar`.
-#[must_use]
 pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write {
     let id = service.id.clone();
     put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token, is_sidecar })
 }
 
-#[must_use]
 pub fn check(spec: &CheckSpec, placement: Placement) -> Write {
     put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
 }
 
 /// The default checks of a sidecar.
-///
-/// # Errors
-/// [`SpecError`].
 pub fn sidecar_checks(sidecar: &Service, token: &str) -> Result<Vec<Write>, SpecError> {
     Ok(crate::sidecar::default_checks(sidecar, token)?.iter().map(|spec| check(spec, Placement::Embedded)).collect())
 }
 
 /// Maintenance of a service, or of the node if the ID is empty.
-#[must_use]
 pub fn maintenance(service_id: &str, reason: &str) -> Write {
     drain(service_id, reason, None)
 }
@@ -43,7 +36,6 @@ pub(super) fn drain(service_id: &str, reason: &str, drain: Option<DrainEnd>) -> 
 }
 
 /// The last report of a TTL check, which is valid until the Unix time `expires_ms`.
-#[must_use]
 pub fn ttl_state(id: String, status: Status, output: String, expires_ms: u64) -> Write {
     let state = State { id: id.clone(), status, output, expires_ms: Some(expires_ms), boot: String::new() };
     put(RecordKind::CheckState, &id, &Record::State(state))

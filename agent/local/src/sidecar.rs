@@ -18,9 +18,6 @@ const LISTENING: &str = "Connect Sidecar Listening";
 
 impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
-    ///
-    /// # Errors
-    /// [`SpecError`].
     pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
         let connect = Object::of(definition)?.object("Connect")?;
         let Some(given) = connect.map(|connect| connect.object("SidecarService")).transpose()?.flatten() else {

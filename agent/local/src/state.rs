@@ -148,7 +148,6 @@ struct Published {
 }
 
 impl Local {
-    #[must_use]
     pub fn new(node: Arc<Node>, options: LocalOptions) -> Self {
         Self {
             options,
@@ -297,7 +296,6 @@ impl Local {
     }
 
     /// When [`Local::timer`] has something to do.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.runs.deadline().into_iter().chain(self.reap_at).chain(self.drains.values().flatten().copied()).min()
     }
@@ -315,7 +313,6 @@ impl Local {
     }
 
     /// This agent's node as the catalog should have it.
-    #[must_use]
     pub const fn node(&self) -> &Arc<Node> {
         &self.node
     }
@@ -420,7 +417,6 @@ impl Local {
     }
 
     /// Number of checks that are flapping.
-    #[must_use]
     pub fn flapping(&self) -> usize {
         self.flapping.len()
     }

@@ -189,7 +189,6 @@ impl Waiting {
 }
 
 impl Sync {
-    #[must_use]
     pub fn new(options: SyncOptions) -> Self {
         Self {
             options,
@@ -345,7 +344,6 @@ impl Sync {
     }
 
     /// When [`Sync::timer`] has something to do.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let full = self.full_at.filter(|_| self.leader_known && self.fetch.is_none());
         let fetch = self.fetch.map(|(_, since)| since + ANSWER_WITHIN);
@@ -466,7 +464,6 @@ impl Sync {
 
     /// The writes that the catalog keeps refusing.
     #[doc(hidden)]
-    #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
         let (of_services, of_node): (Vec<_>, Vec<_>) =
             self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
@@ -481,7 +478,6 @@ impl Sync {
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
     /// refused or failed is not repeated before the next full sync, and does not count.
-    #[must_use]
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)

@@ -5,9 +5,6 @@ use lictor_local::Write;
 
 impl Folder {
     /// The first of [`Self::records`].
-    ///
-    /// # Errors
-    /// [`BadFile`].
     pub fn convert(self, content: &[u8]) -> Result<Write, BadFile> {
         self.records(content)?.into_iter().next().ok_or(BadFile::NoId)
     }

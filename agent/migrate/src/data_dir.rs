@@ -39,7 +39,6 @@ impl Folder {
     pub const ALL: [Self; 3] = [Self::Services, Self::Checks, Self::CheckStates];
 
     /// Its path in the data directory.
-    #[must_use]
     pub const fn path(self) -> &'static str {
         match self {
             Self::Services => "services",
@@ -49,9 +48,6 @@ impl Folder {
     }
 
     /// The records for a file of this folder, its own first. Those of a later folder replace them.
-    ///
-    /// # Errors
-    /// [`BadFile`].
     pub fn records(self, content: &[u8]) -> Result<Vec<Write>, BadFile> {
         let mut value: Value = serde_json::from_slice(content)?;
         repair(&mut value);

@@ -57,7 +57,6 @@ fn spanned(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Formats in Go's notation: `10s`, `1h30m0s`, `1.5s`, `250ms`, `0s`.
-#[must_use]
 pub fn format_duration(span: Duration) -> String {
     let nanos = span.as_nanos();
     let decimal = |unit: u128| {

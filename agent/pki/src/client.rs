@@ -10,7 +10,6 @@ use std::sync::Arc;
 pub const HTTP: &[&str] = &["h2", "http/1.1"];
 
 /// `identity` is presented to servers that ask for a certificate, and `protocols` are offered by ALPN.
-#[must_use]
 pub fn config(trust: ServerTrust, identity: Option<Arc<SingleCertAndKey>>, protocols: &[&str]) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(Arc::new(crate::provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("the provider supports each version");

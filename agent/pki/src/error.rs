@@ -31,7 +31,6 @@ pub(crate) fn from_webpki(error: webpki::Error) -> Error {
 }
 
 /// The TLS error among the causes of an error.
-#[must_use]
 pub fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Error> {
     // `source` of an I/O error skips the wrapped error itself.
     let mut causes = std::iter::successors(Some(error), |error| {
@@ -44,12 +43,10 @@ pub fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a
 }
 
 /// [`describe`] if TLS is the cause, and the error's own text otherwise.
-#[must_use]
 pub fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     tls_error(error).map_or_else(|| error.to_string(), describe)
 }
 
-#[must_use]
 pub fn describe(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("invalid certificate: {}", certificate(error)),

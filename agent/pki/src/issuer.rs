@@ -37,7 +37,6 @@ pub struct Issuer {
 }
 
 /// The subject key identifier of a certificate in DER.
-#[must_use]
 pub fn subject_key_id(certificate: &[u8]) -> Option<Vec<u8>> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
@@ -48,9 +47,6 @@ pub fn subject_key_id(certificate: &[u8]) -> Option<Vec<u8>> {
 
 impl Issuer {
     /// `certificate` is in DER.
-    ///
-    /// # Errors
-    /// [`IssueError`].
     pub fn new(certificate: &[u8], key: &PrivateKey) -> Result<Self, IssueError> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate).or(Err(IssueError::Certificate))?;
         if !key.has_public_key(parsed.public_key().raw) {

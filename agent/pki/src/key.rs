@@ -56,9 +56,6 @@ macro_rules! reencoded {
 
 impl PrivateKey {
     /// Reads the first key of a PEM file, in PKCS #8, SEC 1 or PKCS #1. Other text and other blocks are skipped.
-    ///
-    /// # Errors
-    /// [`KeyError`].
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         let is_encrypted = || text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
         match PrivateKeyDer::pem_slice_iter(text.as_bytes()).find_map(Result::ok) {
@@ -109,7 +106,6 @@ impl PrivateKey {
     }
 
     /// Generates a key on P-256, P-384 or P-521. `None` for other sizes, and if the system gives no randomness.
-    #[must_use]
     pub fn generate_ec(bits: u32) -> Option<Self> {
         let algorithm = match bits {
             256 => &rcgen::PKCS_ECDSA_P256_SHA256,
@@ -127,20 +123,17 @@ impl PrivateKey {
     }
 
     /// Generates an RSA key, which can take many seconds.
-    #[must_use]
     pub fn generate_rsa(bits: u32) -> Option<Self> {
         let key = rsa::PrivateKey::new(&mut getrandom::SysRng, bits as usize).ok()?;
         Self::from_pkcs8(key.to_pkcs8_der().ok()?.as_bytes()).ok()
     }
 
     /// The key in PKCS #8, DER.
-    #[must_use]
     pub fn pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
 
     /// The type (`ec`, `rsa` or `ed25519`) and the size in bits.
-    #[must_use]
     pub const fn kind(&self) -> (&'static str, u32) {
         self.kind
     }
@@ -166,7 +159,6 @@ impl PrivateKey {
 }
 
 /// As [`PrivateKey::kind`], for the key of a certificate in DER.
-#[must_use]
 pub fn key_kind(certificate: &[u8]) -> Option<(&'static str, u32)> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(match certificate.public_key().parsed().ok()? {

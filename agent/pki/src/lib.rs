@@ -29,13 +29,11 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 /// The certificates in a PEM file. Other text, other blocks and damaged blocks are skipped.
-#[must_use]
 pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
 }
 
 /// The start and the end of a certificate's life, as Unix times in seconds.
-#[must_use]
 pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let dates = parsed.validity();

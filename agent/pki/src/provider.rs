@@ -11,7 +11,6 @@ use std::sync::Arc;
 use webpki::ring as builtin;
 
 /// The cryptography of every TLS connection.
-#[must_use]
 pub fn provider() -> CryptoProvider {
     let mut provider = rustls::crypto::ring::default_provider();
     provider.kx_groups.push(&secp521r1::Group);

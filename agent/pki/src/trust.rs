@@ -62,13 +62,11 @@ impl TrustStore {
         store
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.certificates.is_empty()
     }
 
     /// The names by which a client chooses its certificate.
-    #[must_use]
     pub fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }

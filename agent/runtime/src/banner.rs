@@ -12,7 +12,6 @@ const BUILD_WARNING: &str = if cfg!(debug_assertions) {
 
 /// The banner of a starting agent: its name, role and addresses, and a first command to try. `node_id` is given if only
 /// the runtime knows it.
-#[must_use]
 pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     let mut out = format!(
         "==> lictor v{} walks ahead (speaks Consul {})\n{BUILD_WARNING}",

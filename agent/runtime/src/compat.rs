@@ -54,7 +54,6 @@ impl Live {
 }
 
 impl Dispatcher {
-    #[must_use]
     pub fn new(
         handle: Arc<Handle>,
         hub: Arc<Hub>,

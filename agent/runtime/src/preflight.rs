@@ -19,7 +19,6 @@ pub enum PreflightError {
 
 impl PreflightError {
     /// Whether the same configuration may work on another machine.
-    #[must_use]
     pub const fn is_local(&self) -> bool {
         matches!(self, Self::Tls(TlsError::Read { .. }))
     }

@@ -69,7 +69,6 @@ struct Shared {
 }
 
 impl Prober {
-    #[must_use]
     pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
         let files = rlimit::Resource::NOFILE.get_soft().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
         Self(Arc::new(Shared {

@@ -180,7 +180,6 @@ fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Sett
 }
 
 /// What tells whether configuration files have changed: each with its time and size.
-#[must_use]
 pub fn fingerprint(paths: &[PathBuf]) -> Vec<(PathBuf, Option<SystemTime>, u64)> {
     let within = |path: &PathBuf| match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),

@@ -154,7 +154,6 @@ impl Definition {
     }
 
     /// The id that the agent gives to the service's proxy.
-    #[must_use]
     pub fn proxy_id(&self) -> String {
         format!("{}-sidecar-proxy", self.id)
     }

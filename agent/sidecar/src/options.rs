@@ -52,7 +52,6 @@ pub(crate) struct UpstreamOptions {
 }
 
 impl Options {
-    #[must_use]
     pub fn new(logs_access: bool, adds_forwarded_for: bool) -> Self {
         Self { logs_access, adds_forwarded_for, ..Self::default() }
     }

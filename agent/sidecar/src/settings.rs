@@ -81,7 +81,6 @@ impl UpstreamSpec {
     }
 
     /// By `NAME` or `TAG.NAME`.
-    #[must_use]
     pub fn is_named(&self, name: &str) -> bool {
         let is_tagged = |(tag, service): (&str, &str)| {
             self.tag.as_deref() == Some(tag) && service.eq_ignore_ascii_case(&self.service)

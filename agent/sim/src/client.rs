@@ -9,7 +9,6 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use serde_json::Value;
 
 /// A call as written by a client: `/v1/kv/a?raw`.
-#[must_use]
 pub fn call(method: Method, target: &str, body: &str) -> Call {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     Call { body: Bytes::copy_from_slice(body.as_bytes()), ..Call::new(method, path, Params::parse(query)) }

@@ -22,7 +22,6 @@ impl Clock {
     }
 
     /// What it shows when the world's time is `global`.
-    #[must_use]
     pub fn at(&self, global: u64) -> Instant {
         let shown =
             i128::from(self.start.cast_signed()) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;
@@ -30,7 +29,6 @@ impl Clock {
     }
 
     /// The world's time at which the clock shows at least `local`.
-    #[must_use]
     pub fn when(&self, local: Instant) -> u64 {
         let rate = WHOLE + i128::from(self.drift);
         let since = (i128::from(local.0) - i128::from(self.start.cast_signed())).max(0);

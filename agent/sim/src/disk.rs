@@ -82,7 +82,6 @@ impl ByteDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[must_use]
     pub fn mount(&self) -> Mounted {
         Mounted { disk: self.clone(), life: self.image().life, segment: None }
     }
@@ -110,7 +109,6 @@ impl ByteDisk {
         self.image().slowness = by;
     }
 
-    #[must_use]
     pub fn slowness(&self) -> u64 {
         self.image().slowness
     }
@@ -125,7 +123,6 @@ impl ByteDisk {
         self.image().calls_left = Some(calls);
     }
 
-    #[must_use]
     pub fn syncs(&self) -> u64 {
         self.image().syncs
     }
@@ -180,13 +177,11 @@ impl ByteDisk {
 
     /// Another disk with the same content.
     #[doc(hidden)]
-    #[must_use]
     pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.image().clone())))
     }
 
     /// Whether the disk holds no data.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.image().database.bytes().is_empty()
     }
@@ -199,7 +194,6 @@ impl ByteDisk {
 }
 
 /// Whether the log store on this disk has begun to use segments.
-#[must_use]
 pub fn has_segments(disk: &ByteDisk) -> bool {
     !disk.image().segments.is_empty()
 }

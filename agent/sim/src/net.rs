@@ -38,7 +38,6 @@ impl Default for Net {
 }
 
 impl Net {
-    #[must_use]
     pub fn reaches(&self, from: usize, to: usize) -> bool {
         from == to || !self.cut.contains(&(from, to))
     }
@@ -73,7 +72,6 @@ impl Net {
     }
 
     /// The outcome of a probe, and its duration.
-    #[must_use]
     pub fn probe(&self, probe: &Probe) -> (Duration, Outcome) {
         let quick = Duration::from_millis(2);
         let (target, timeout) = match probe {

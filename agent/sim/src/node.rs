@@ -140,12 +140,10 @@ impl Process {
 }
 
 impl Node {
-    #[must_use]
     pub fn gossip_address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, GOSSIP_PORT)
     }
 
-    #[must_use]
     pub fn rpc_address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, RPC_PORT)
     }

@@ -40,7 +40,6 @@ pub struct Plan {
 
 impl Plan {
     /// The plan of a seed. Every tenth has 5 servers and 20 client agents, the others are smaller.
-    #[must_use]
     pub fn of(algorithm: Algorithm, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x0091_a27e);
         let (servers, clients) = match seed % 10 {
@@ -51,7 +50,6 @@ impl Plan {
     }
 
     /// Runs the whole storm.
-    #[must_use]
     pub fn run(self) -> Storm {
         let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);
@@ -129,7 +127,6 @@ impl Storm {
     }
 
     /// A storm from a prepared `world`, whose faults are described in `plan` and are over now.
-    #[must_use]
     pub fn over(seed: u64, world: World, plan: Vec<String>, calm: u64) -> Self {
         let mut storm = Self::new(seed, world, plan);
         storm.clear_up();
@@ -143,7 +140,6 @@ impl Storm {
     }
 
     /// Whether an observation was made on a server with a damaged log store.
-    #[must_use]
     pub fn damaged(&self, seen: &Seen) -> bool {
         let when = |rot: &Rot| rot.since <= seen.at && rot.emptied.is_none_or(|emptied| seen.at <= emptied);
         self.rotten.iter().any(|rot| rot.node == seen.node && when(rot))

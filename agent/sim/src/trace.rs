@@ -26,7 +26,6 @@ impl Trace {
         self.mix(&[u64::from(crc32c::crc32c(text.as_bytes()))]);
     }
 
-    #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }

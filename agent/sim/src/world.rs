@@ -51,7 +51,6 @@ pub struct Setup {
 }
 
 impl Setup {
-    #[must_use]
     pub fn new(algorithm: Algorithm, seed: u64, servers: usize, clients: usize) -> Self {
         Self {
             seed,
@@ -164,7 +163,6 @@ pub struct World {
 
 impl World {
     /// A cluster whose machines are all off.
-    #[must_use]
     pub fn new(setup: Setup) -> Self {
         let mut rng = Rng::new(setup.seed);
         let mut nodes = Vec::new();
@@ -200,7 +198,6 @@ impl World {
     }
 
     /// A cluster whose machines have just been started.
-    #[must_use]
     pub fn started(setup: Setup) -> Self {
         let mut world = Self::new(setup);
         for node in 0..world.nodes.len() {
@@ -496,13 +493,11 @@ impl World {
     }
 
     /// The process of a node, if it is running.
-    #[must_use]
     pub fn process(&self, node: usize) -> Option<&Process> {
         self.nodes[node].process.as_ref()
     }
 
     /// The server that considers itself the ready leader of the newest epoch.
-    #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let leading = self.nodes.iter().enumerate().filter_map(|(at, node)| {
             let view = &node.process.as_ref()?.view;

@@ -1,7 +1,6 @@
 //! The whole command line as a value, for what is made from it: man pages and completions.
 
 /// All commands with all their arguments.
-#[must_use]
 pub fn command() -> clap::Command {
     super::root(|_| true)
 }

@@ -27,7 +27,6 @@ impl PolicyTemplate {
         [Self::ApiGateway, Self::Dns, Self::Node, Self::NomadClient, Self::NomadServer, Self::Service];
 
     /// Its name.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Service => "builtin/service",
@@ -40,7 +39,6 @@ impl PolicyTemplate {
     }
 
     /// Its id, which is Consul's.
-    #[must_use]
     pub const fn id(self) -> Uuid {
         Uuid::from_u128(match self {
             Self::Service => 3,
@@ -53,7 +51,6 @@ impl PolicyTemplate {
     }
 
     /// What it is for.
-    #[must_use]
     pub const fn description(self) -> &'static str {
         match self {
             Self::Service => "A service and its sidecar proxy, which find all services and nodes",
@@ -66,13 +63,11 @@ impl PolicyTemplate {
     }
 
     /// Whether its rules are about a service or node whose name has to be given.
-    #[must_use]
     pub const fn takes_name(self) -> bool {
         matches!(self, Self::Service | Self::Node | Self::ApiGateway)
     }
 
     /// Its rules, about what has this name.
-    #[must_use]
     pub fn rules(self, name: &str) -> Vec<Rule> {
         let every = Rule::every;
         match self {
@@ -114,7 +109,6 @@ impl PolicyTemplate {
 
 /// Whether rules may be made for a service or node of this name: small letters, digits, `-` and `_`, with a letter or
 /// digit at both ends.
-#[must_use]
 pub fn is_identity_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=256).contains(&name.len())

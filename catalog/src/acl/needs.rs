@@ -304,7 +304,6 @@ impl TxnRow {
 
 impl PreparedQuery {
     /// Whether rules can be about it: one without a name is known to those who have its id.
-    #[must_use]
     pub const fn has_rights(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }

@@ -48,20 +48,17 @@ impl Rights {
     }
 
     /// The rule that decides about this, if one does. Several with the same name count as one, with the strongest level.
-    #[must_use]
     pub fn decisive(&self, resource: Resource, name: &str) -> Option<Rule> {
         let (entry, prefix) = self.entry(resource, name)?;
         Some(Rule { resource: entry.resource, name: entry.name.to_string(), prefix, level: entry.level })
     }
 
     /// Whether some name of this resource may be read.
-    #[must_use]
     pub fn reads_any(&self, resource: Resource) -> bool {
         self.decisions(resource, Access::Read).any(|allowed| allowed)
     }
 
     /// Whether every name of this resource may be read.
-    #[must_use]
     pub fn reads_all(&self, resource: Resource) -> bool {
         self.decisions(resource, Access::Read).all(|allowed| allowed)
     }

@@ -53,7 +53,6 @@ impl Resource {
     ];
 
     /// The word for it in rules and messages.
-    #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
             Self::Acl => "acl",
@@ -73,13 +72,11 @@ impl Resource {
     }
 
     /// The resource with this word.
-    #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|resource| resource.word() == word)
     }
 
     /// Whether there are several, with names.
-    #[must_use]
     pub const fn has_names(self) -> bool {
         !matches!(self, Self::Acl | Self::Keyring | Self::Mesh | Self::Operator | Self::Peering)
     }
@@ -100,7 +97,6 @@ pub enum Access {
 
 impl Access {
     /// The word for it in rules and messages.
-    #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -125,7 +121,6 @@ pub enum Level {
 
 impl Level {
     /// The level with this word, in whatever case.
-    #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         [Self::Read, Self::List, Self::Write, Self::Deny]
             .into_iter()
@@ -133,7 +128,6 @@ impl Level {
     }
 
     /// The word for it in rules.
-    #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -144,7 +138,6 @@ impl Level {
     }
 
     /// Whether it is enough for this.
-    #[must_use]
     pub const fn allows(self, access: Access) -> bool {
         match self {
             Self::Deny => false,
@@ -170,13 +163,11 @@ pub struct Rule {
 
 impl Rule {
     /// A rule for one resource.
-    #[must_use]
     pub fn exact(resource: Resource, name: &str, level: Level) -> Self {
         Self { resource, name: name.to_owned(), prefix: false, level }
     }
 
     /// A rule for all resources of a kind.
-    #[must_use]
     pub const fn every(resource: Resource, level: Level) -> Self {
         Self { resource, name: String::new(), prefix: resource.has_names(), level }
     }
@@ -226,13 +217,11 @@ pub struct Right {
 
 impl Right {
     /// To do this with the resource of this name.
-    #[must_use]
     pub fn new(access: Access, resource: Resource, name: &str) -> Self {
         Self { access, resource, name: name.to_owned() }
     }
 
     /// The rule that gives it.
-    #[must_use]
     pub fn rule(&self) -> Rule {
         let level = match self.access {
             Access::Read => Level::Read,

@@ -57,7 +57,6 @@ pub enum Decision {
 
 /// Whether an output says that the connection of a check of this kind was refused. A response may quote the refusal of a
 /// dependency, which does not count.
-#[must_use]
 pub fn is_refusal(kind: &str, output: &str) -> bool {
     matches!(kind, "http" | "tcp" | "udp" | "grpc" | "h2ping")
         && REFUSALS.iter().any(|refusal| output.ends_with(refusal))
@@ -82,14 +81,12 @@ impl Check {
 
     /// Whether it only marks its instance as retained.
     #[doc(hidden)]
-    #[must_use]
     pub fn is_marker(&self) -> bool {
         self.kind == MARKER
     }
 
     /// Whether it is the monitors' check of an instance's address, which the instance's agent must leave alone.
     #[doc(hidden)]
-    #[must_use]
     pub fn is_reachability(&self) -> bool {
         self.kind == REACHABLE && folded(&self.id) == folded(&format!("{REACHABLE}:{}", self.service_id))
     }
@@ -97,7 +94,6 @@ impl Check {
 
 impl Instance {
     /// Whether discovery includes it although it fails, because its service is below its minimum.
-    #[must_use]
     pub fn is_retained(&self) -> bool {
         self.checks.iter().any(|check| check.is_marker())
     }
@@ -111,7 +107,6 @@ impl Instance {
 impl CheckDefinition {
     /// The fields for which this released struct has no place, by their names in the API.
     #[doc(hidden)]
-    #[must_use]
     pub fn extra(&self) -> Map<String, Value> {
         self.header.get(EXTRA_HEADER).and_then(|values| serde_json::from_str(values.first()?).ok()).unwrap_or_default()
     }

@@ -37,7 +37,6 @@ pub enum Test {
 
 impl Test {
     /// The time between two runs, and the timeout of one.
-    #[must_use]
     pub fn timing(&self) -> (Duration, Duration) {
         let seconds = Duration::from_secs;
         let Self::Check(check) = self else {
@@ -61,37 +60,31 @@ pub struct Target {
 
 impl Target {
     /// Changes with the test, and when the subject is registered anew.
-    #[must_use]
     pub const fn id(&self) -> u64 {
         self.id
     }
 
     /// See [`Test`].
-    #[must_use]
     pub const fn test(&self) -> &Test {
         &self.test
     }
 
     /// The check that names it, without its definition. The catalog may lack it.
-    #[must_use]
     pub const fn check(&self) -> &Check {
         &self.check
     }
 
     /// Its status in the catalog.
-    #[must_use]
     pub fn status(&self) -> Option<Status> {
         self.is_recorded.then_some(self.check.status)
     }
 
     /// `false` for a passing instance that is only tested for comparison with the failing ones.
-    #[must_use]
     pub const fn takes_verdicts(&self) -> bool {
         self.takes_verdicts
     }
 
     /// How long it may be critical before it is deregistered.
-    #[must_use]
     pub fn deregister_after(&self) -> Option<Duration> {
         match &self.test {
             Test::Ping(_) => Some(PING_FAILURE_MAX),
@@ -103,7 +96,6 @@ impl Target {
     }
 
     /// Whether a monitor with these permissions may vote on it.
-    #[must_use]
     pub fn permits(&self, may: &dyn Authorizer) -> bool {
         match &*self.check.service_name {
             "" => may.allows(Access::Write, Resource::Node, &self.check.node),
@@ -112,7 +104,6 @@ impl Target {
     }
 
     /// The decision as a part of a command.
-    #[must_use]
     pub fn verdict(&self, decision: Decision) -> Verdict {
         Verdict { node: self.check.node.clone(), subject: self.subject.clone(), target: self.id, decision }
     }
@@ -138,23 +129,19 @@ fn is_periodic(definition: &CheckDefinition) -> bool {
 
 #[doc(hidden)]
 impl Store {
-    #[must_use]
     pub fn target_basis(&self) -> TargetBasis {
         TargetBasis { has_esm: self.has_esm(), pools: self.retention.tested_pools() }
     }
 
     /// Whether a target without votes is a trouble: monitors have run in this cluster, or a service asks for them.
-    #[must_use]
     pub fn expects_monitors(&self) -> bool {
         self.has_had_monitors() || self.retention.settings.values().any(|settings| settings.is_probed)
     }
 
-    #[must_use]
     pub const fn has_had_monitors(&self) -> bool {
         self.retention.first_verdict.0 > 0
     }
 
-    #[must_use]
     pub fn targets_on(&self, node: &str) -> Vec<Target> {
         let Some(node) = self.node(node) else { return Vec::new() };
         let mut subjects = Vec::new();

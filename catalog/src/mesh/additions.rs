@@ -85,7 +85,6 @@ pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
 }
 
 /// The numeric fields of the object at this pointer.
-#[must_use]
 pub fn numbers(meta: &Meta, parent: &str) -> Opaque {
     let keys = FIELDS.iter().filter(|row| row.3.is_some()).flat_map(|row| row.2);
     keys.filter_map(|key| {

@@ -52,7 +52,6 @@ fn inherit_keys<'a>(config: &mut Opaque, settings: impl IntoIterator<Item = (&'a
 
 impl Proxy {
     /// The service whose `service-defaults` apply to a proxy or a gateway with this name.
-    #[must_use]
     pub fn subject<'a>(&'a self, own_name: &'a str) -> &'a str {
         super::document::or(&self.destination_service_name, own_name)
     }

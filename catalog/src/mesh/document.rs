@@ -106,7 +106,6 @@ pub(super) fn first_repeat<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -
 }
 
 /// `text`, or the fallback if it is empty.
-#[must_use]
 pub const fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
     if text.is_empty() { fallback } else { text }
 }
@@ -142,7 +141,6 @@ pub type NanoDuration = SignedDuration<false>;
 
 impl<const TEXT: bool> SignedDuration<TEXT> {
     /// `None` unless it is positive.
-    #[must_use]
     pub fn get(self) -> Option<Duration> {
         u64::try_from(self.0).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
     }

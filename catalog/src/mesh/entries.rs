@@ -47,7 +47,6 @@ pub struct ConfigEntries {
 macro_rules! getters {
     ($($name:ident -> $kind:ident,)*) => {$(
         #[doc = concat!("The [`", stringify!($kind), "`] with this name.")]
-        #[must_use]
         pub fn $name(&self, name: &str) -> Option<&$kind> {
             match &*self.get(Kind::$kind, name)?.entry {
                 ConfigEntry::$kind(entry) => Some(entry),
@@ -68,7 +67,6 @@ impl ConfigEntries {
     }
 
     /// The `proxy-defaults` entry.
-    #[must_use]
     pub fn proxy_defaults(&self) -> Option<&ProxyDefaults> {
         match &*self.get(Kind::ProxyDefaults, ProxyDefaults::NAME)?.entry {
             ConfigEntry::ProxyDefaults(entry) => Some(entry),
@@ -77,7 +75,6 @@ impl ConfigEntries {
     }
 
     /// The `mesh` entry.
-    #[must_use]
     pub fn settings(&self) -> Option<&MeshSettings> {
         match &*self.get(Kind::Mesh, MeshSettings::NAME)?.entry {
             ConfigEntry::Mesh(entry) => Some(entry),
@@ -86,14 +83,12 @@ impl ConfigEntries {
     }
 
     /// The protocol of a service, from its own defaults or else those of all proxies.
-    #[must_use]
     pub fn protocol(&self, service: &str) -> String {
         let own = self.service_defaults(service).map_or("", |defaults| &defaults.protocol);
         or(or(own, self.proxy_defaults().map_or("", ProxyDefaults::protocol)), "tcp").to_lowercase()
     }
 
     /// One entry.
-    #[must_use]
     pub fn get(&self, kind: Kind, name: &str) -> Option<&ConfigRow> {
         self.rows.get(&row_key(kind, name))
     }
@@ -111,7 +106,6 @@ impl ConfigEntries {
     }
 
     /// The destination of the intention with this ID.
-    #[must_use]
     pub fn destination_of_intention(&self, id: &str) -> Option<&str> {
         self.get(Kind::ServiceIntentions, self.intention_ids.get(id)?).map(|row| row.entry.name())
     }

@@ -80,13 +80,11 @@ mod json_text {
 
 impl Intention {
     /// Whether it is about connections from this service of the same cluster.
-    #[must_use]
     pub fn matches_source(&self, service: &str) -> bool {
         self.source_peer.is_empty() && (self.source_name == service || self.source_name == WILDCARD)
     }
 
     /// Whether it allows a connection without looking at its requests.
-    #[must_use]
     pub fn allows_connection(&self) -> bool {
         self.action == "allow" && self.jwt.as_ref().is_none_or(|jwt| jwt.providers.is_empty())
     }
@@ -183,7 +181,6 @@ fn sorted<'a>(intentions: impl Iterator<Item = IntentionRef<'a>>) -> impl Iterat
 
 impl ConfigEntries {
     /// Every intention, the highest precedence first.
-    #[must_use]
     pub fn intentions(&self) -> Vec<Intention> {
         sorted(self.intention_refs()).collect()
     }
@@ -193,7 +190,6 @@ impl ConfigEntries {
     }
 
     /// The intentions that apply to this service on one side, the highest precedence first.
-    #[must_use]
     pub fn matching_intentions(&self, side: Side, service: &str) -> Vec<Intention> {
         sorted(self.matching_refs(side, service)).collect()
     }
@@ -218,14 +214,12 @@ impl ConfigEntries {
     }
 
     /// The intention with exactly these names.
-    #[must_use]
     pub fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, destination)?;
         intentions_of(row).rfind(|one| one.source.peer.is_empty() && one.source.name == source).map(Intention::of)
     }
 
     /// The intention with this ID.
-    #[must_use]
     pub fn intention_by_id(&self, id: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, self.destination_of_intention(id)?)?;
         intentions_of(row).rfind(|one| one.source.legacy_id == id).map(Intention::of)
@@ -234,7 +228,6 @@ impl ConfigEntries {
 
 impl IntentionChange {
     /// The name of the entry that it changes; `None` for an unknown ID.
-    #[must_use]
     pub fn destination<'a>(&'a self, entries: &'a ConfigEntries) -> Option<&'a str> {
         match self {
             Self::Put(intention) | Self::Create(intention) => Some(&intention.destination_name),

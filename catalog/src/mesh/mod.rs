@@ -47,7 +47,6 @@ pub const WILDCARD: &str = "*";
 pub const DEFAULT: &str = "default";
 
 /// Whether requests of this protocol can be routed and authorized one by one.
-#[must_use]
 pub fn is_http(protocol: &str) -> bool {
     matches!(protocol, "http" | "http2" | "grpc")
 }

@@ -116,7 +116,6 @@ impl Proxy {
 
     /// The settings of a proxy or a gateway. `None` for other services, and if the text does not decode: earlier
     /// releases stored any object.
-    #[must_use]
     pub fn of(service: &Service) -> Option<Self> {
         if service.kind == ServiceKind::Typical {
             return None;
@@ -125,7 +124,6 @@ impl Proxy {
     }
 
     /// The service that a `connect-proxy` stands for. The rest of the block need not decode.
-    #[must_use]
     pub fn destination_of(service: &Service) -> Option<String> {
         #[derive(Default, serde::Deserialize)]
         #[serde(default, rename_all = "PascalCase")]
@@ -140,13 +138,11 @@ impl Proxy {
     }
 
     /// The text for [`Service::proxy`].
-    #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("the keys of documents are strings")
     }
 
     /// What is wrong with it as the settings of a service of this kind.
-    #[must_use]
     pub fn problems(&self, kind: ServiceKind) -> Vec<String> {
         let mut problems = Vec::new();
         if kind != ServiceKind::ConnectProxy {
@@ -187,7 +183,6 @@ impl Upstream {
     pub const SERVICE: &str = "service";
 
     /// Whether it names a service, and not a prepared query.
-    #[must_use]
     pub fn is_service(&self) -> bool {
         or(&self.destination_type, Self::SERVICE) == Self::SERVICE
     }
@@ -233,7 +228,6 @@ impl Upstream {
 #[doc(hidden)]
 impl EnvoyExtension {
     /// Whether a proxy that cannot apply it must deny traffic.
-    #[must_use]
     pub fn may_restrict(&self) -> bool {
         self.required
             || !matches!(
@@ -243,7 +237,6 @@ impl EnvoyExtension {
     }
 
     /// Whether it leaves gateways alone.
-    #[must_use]
     pub fn is_for_sidecars(&self) -> bool {
         match self.arguments.iter().find(|(key, _)| lictor_notation::same(key, "ProxyType")) {
             Some((_, kind)) => kind == ServiceKind::ConnectProxy.as_str(),

@@ -13,7 +13,6 @@ pub struct Secret(String);
 
 impl Secret {
     /// The text itself, for those who may know it.
-    #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -59,7 +58,6 @@ impl AclPolicy {
     pub const READ_ONLY: Uuid = Uuid::from_u128(2);
 
     /// Whether this is the ID of a policy that every datacenter has.
-    #[must_use]
     pub const fn is_built_in(id: Uuid) -> bool {
         matches!(id, Self::MANAGEMENT | Self::READ_ONLY)
     }
@@ -158,7 +156,6 @@ impl Token {
     pub const ANONYMOUS: Uuid = Uuid::from_u128(2);
 
     /// Whether it has ended at this Unix time in ms.
-    #[must_use]
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|end| end <= now_ms)
     }

@@ -96,7 +96,6 @@ impl fmt::Debug for Authority {
 
 impl Authority {
     #[doc(hidden)]
-    #[must_use]
     pub const fn is_valid_at(&self, unix_ms: u64) -> bool {
         self.not_before <= unix_ms / 1000 && unix_ms / 1000 < self.not_after
     }

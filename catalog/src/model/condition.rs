@@ -19,7 +19,6 @@ pub struct Condition {
 
 impl Condition {
     /// Shortens a long `detail`.
-    #[must_use]
     pub fn new(kind: ConditionKind, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
         detail.truncate(detail.floor_char_boundary(DETAIL_MAX));
@@ -27,7 +26,6 @@ impl Condition {
     }
 
     /// `None` for a kind of a later release.
-    #[must_use]
     pub fn kind(&self) -> Option<ConditionKind> {
         ConditionKind::ALL.iter().copied().find(|kind| kind.name() == self.name)
     }
@@ -52,25 +50,21 @@ macro_rules! kinds {
             pub const ALL: &[Self] = &[$(Self::$kind),+];
 
             /// Its stable name in the API, the log and metrics.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$kind => $name,)+ }
             }
 
             /// How severe it is.
-            #[must_use]
             pub const fn status(self) -> Status {
                 match self { $(Self::$kind => Status::$status,)+ }
             }
 
             /// A few words for lists.
-            #[must_use]
             pub const fn title(self) -> &'static str {
                 match self { $(Self::$kind => $title,)+ }
             }
 
             /// What an operator can do about it.
-            #[must_use]
             pub const fn remedy(self) -> &'static str {
                 match self { $(Self::$kind => $remedy,)+ }
             }

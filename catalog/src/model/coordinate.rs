@@ -55,38 +55,32 @@ impl From<Coordinate> for Numbers {
 
 impl Coordinate {
     /// Seconds along each dimension.
-    #[must_use]
     pub const fn vector(&self) -> &[f64; DIMENSIONS] {
         &self.vector
     }
 
     /// Seconds to the space itself.
-    #[must_use]
     pub const fn height(&self) -> f64 {
         self.height
     }
 
     /// Its own estimate of its relative error, from 0 to 1.5.
-    #[must_use]
     pub const fn error(&self) -> f64 {
         self.error
     }
 
     /// Correction in seconds for the difference between computed and measured distances from here.
-    #[must_use]
     pub const fn adjustment(&self) -> f64 {
         self.adjustment
     }
 
     /// Seconds through the space, without the adjustments.
-    #[must_use]
     pub fn raw_distance(&self, other: &Self) -> f64 {
         let squares = self.vector.iter().zip(&other.vector).map(|(a, b)| (a - b) * (a - b));
         squares.sum::<f64>().sqrt() + self.height + other.height
     }
 
     /// The round trip to be expected, in seconds.
-    #[must_use]
     pub fn distance(&self, other: &Self) -> f64 {
         let raw = self.raw_distance(other);
         let adjusted = raw + self.adjustment + other.adjustment;
@@ -94,7 +88,6 @@ impl Coordinate {
     }
 
     /// [`Self::distance`] as a [`Duration`]; [`Duration::MAX`] when it is out of range.
-    #[must_use]
     pub fn round_trip(&self, other: &Self) -> Duration {
         Duration::try_from_secs_f64(self.distance(other)).unwrap_or(Duration::MAX)
     }

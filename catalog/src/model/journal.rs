@@ -98,7 +98,6 @@ pub enum ServerState {
 
 impl ServerState {
     /// Whether nothing is wrong with it.
-    #[must_use]
     pub const fn is_well(self) -> bool {
         matches!(self, Self::Leads | Self::Follows)
     }
@@ -124,7 +123,6 @@ impl EventKind {
     pub const ALL: [Self; 5] = [Self::Node, Self::Service, Self::Check, Self::Key, Self::Server];
 
     /// The word used on the wire.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -136,7 +134,6 @@ impl EventKind {
     }
 
     /// The kind that `word` names, if any.
-    #[must_use]
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str() == word)
     }
@@ -144,7 +141,6 @@ impl EventKind {
 
 impl Event {
     /// Its kind.
-    #[must_use]
     pub const fn kind(&self) -> EventKind {
         match self {
             Self::Node { .. } => EventKind::Node,

@@ -33,7 +33,6 @@ impl PreparedQuery {
     pub const NAME_MAX: usize = 1024;
 
     /// Whether it applies to every name that begins with its own.
-    #[must_use]
     pub const fn is_template(&self) -> bool {
         self.template.prefix_match
     }

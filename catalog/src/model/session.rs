@@ -56,13 +56,11 @@ const OLDER: &str = "(Checks)";
 impl ServiceCheck {
     /// A check from `Checks`, a field of older clients, which do not distinguish the checks of nodes from those of
     /// services. The session has no separate list for them.
-    #[must_use]
     pub fn older(id: CheckId) -> Self {
         Self { id, namespace: OLDER.to_owned() }
     }
 
     /// Whether [`Self::older`] made it.
-    #[must_use]
     pub fn is_older(&self) -> bool {
         self.namespace == OLDER
     }
@@ -80,7 +78,6 @@ pub enum Behavior {
 
 impl Behavior {
     /// The word used on the wire.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Release => "release",

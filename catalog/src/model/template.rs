@@ -54,9 +54,6 @@ impl std::error::Error for BadTemplate {}
 
 impl PreparedQuery {
     /// The query that `name` asks for: itself, unless it is a template. Whether that fails does not depend on the name.
-    ///
-    /// # Errors
-    /// [`BadTemplate`].
     pub fn rendered(&self, name: &str) -> Result<Self, BadTemplate> {
         let mut query = self.clone();
         if !self.is_template() {
@@ -126,9 +123,6 @@ impl fmt::Display for BadText {
 impl std::error::Error for BadText {}
 
 /// Fills in a text: each `${…}` by the word that it stands for; `$${` stands for `${`.
-///
-/// # Errors
-/// [`BadText`].
 pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadText>) -> Result<String, BadText> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;

@@ -84,7 +84,6 @@ pub struct Linked {
 
 impl Linked {
     /// A row as it is now in these tables.
-    #[must_use]
     pub fn of(acl: &Acl, row: AclRow) -> Self {
         let none = Grants::default();
         let grants = match &row {

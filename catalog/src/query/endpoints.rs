@@ -84,7 +84,6 @@ fn with_address(address: Option<Ipv4Addr>, mut instance: Instance) -> Instance {
 }
 
 /// The instances through which a service is reached, with their checks.
-#[must_use]
 pub fn endpoints(store: &Store, service: &str, origin: Origin) -> Vec<Instance> {
     let instance = |service: &Arc<Service>| Some(health::instance(store, store.node(&service.node)?, service));
     store.endpoints(service, origin).into_iter().filter_map(instance).collect()

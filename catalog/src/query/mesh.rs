@@ -73,13 +73,11 @@ pub enum MeshRows {
 }
 
 /// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
-#[must_use]
 pub fn bare_name(name: &str) -> &str {
     name.splitn(3, '/').last().unwrap_or(name)
 }
 
 /// The text whose [`bare_name`] is this service's name.
-#[must_use]
 pub fn qualified_name(service: &str) -> String {
     if service.contains('/') { format!("default/default/{service}") } else { service.to_owned() }
 }

@@ -23,7 +23,6 @@ pub fn shuffle(instances: &mut [Instance], random: &mut impl FnMut(u64) -> u64) 
 }
 
 /// Whether clients should try some instances more often than others.
-#[must_use]
 pub fn are_weighted(instances: &[Instance]) -> bool {
     instances.windows(2).any(|pair| pair[0].weight() != pair[1].weight())
 }

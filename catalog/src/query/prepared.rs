@@ -68,14 +68,12 @@ fn seen<'a>(queries: impl Iterator<Item = &'a Arc<PreparedQuery>>, may: &dyn Aut
 }
 
 /// The query that this name or id refers to, filled in.
-#[must_use]
 pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
     // A query that cannot be filled in is refused before it is proposed.
     store.prepared.resolve(name)?.rendered(name).ok()
 }
 
 /// Runs a query; `None`: there is none of this name. Failover is the caller's job: see [`failover`].
-#[must_use]
 pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
     let candidates = match wanted.connect || execution.connect {
@@ -102,7 +100,6 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
 }
 
 /// The query, if it finds no healthy instance in this store and names other datacenters to try.
-#[must_use]
 pub fn failover(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<PreparedQuery> {
     store.prepared.resolve(&execution.name).filter(|query| query.service.failover != Failover::default())?;
     resolve(store, &execution.name).filter(|_| !finds_healthy(store, execution, may))
@@ -110,7 +107,6 @@ pub fn failover(store: &Store, execution: &Execution, may: &dyn Authorizer) -> O
 
 /// Whether a query finds an instance that it would also find without retention.
 #[doc(hidden)]
-#[must_use]
 pub fn finds_healthy(store: &Store, execution: &Execution, may: &dyn Authorizer) -> bool {
     let found = execute(store, &Execution { limit: 0, ..execution.clone() }, may).zip(resolve(store, &execution.name));
     found.is_some_and(|(found, query)| found.instances.iter().any(|instance| is_healthy(instance, &query.service)))

@@ -19,7 +19,6 @@ const MEASURED_CHAIN_MAX: usize = 256 << 10;
 impl Query {
     /// A rough size in bytes of the encoded result, without regard to filters and permissions. Much cheaper than
     /// [`Self::run`].
-    #[must_use]
     pub fn estimate_size(&self, store: &Store) -> usize {
         let sizes = store.sizes();
         match self {
@@ -58,7 +57,6 @@ impl Query {
 
 impl Scope {
     /// As [`Query::estimate_size`], for [`Store::part`].
-    #[must_use]
     pub fn estimate_size(&self, store: &Store) -> usize {
         match self {
             Self::Service(name) => service(store, name),

@@ -20,7 +20,6 @@ pub struct Standing {
 
 impl Standing {
     /// Since when it has its status, in ms since 1970; `None`: that is not known.
-    #[must_use]
     pub fn since_ms(&self) -> Option<u64> {
         self.history.last().map(|last| last.unix_ms)
     }

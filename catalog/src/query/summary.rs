@@ -64,7 +64,6 @@ impl SummaryQuery {
 
 impl Summary {
     /// The intention that decides about a connection to or from the subject.
-    #[must_use]
     pub fn deciding(&self, source: &str, destination: &str) -> Option<&Intention> {
         let matches = |one: &&Intention| {
             one.matches_source(source)

@@ -59,26 +59,22 @@ impl Acl {
     pub const LEVEL: u32 = 3;
 
     /// Whether the rows that every datacenter has were made.
-    #[must_use]
     pub fn is_founded(&self) -> bool {
         self.policies.contains_key(&AclPolicy::MANAGEMENT)
     }
 
     /// When the first token that may do everything was made; 0: never.
-    #[must_use]
     pub const fn bootstrapped(&self) -> Index {
         self.bootstrapped
     }
 
     /// The index of the last change.
-    #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
     /// Whether the tokens, roles and policies are an unmodified clone of those of `other`; O(1). An equal
     /// [`Acl::index`] does not prove that: a restore brings the indexes of another cluster.
-    #[must_use]
     pub fn shares_grants_with(&self, other: &Self) -> bool {
         self.tokens.ptr_eq(&other.tokens) && self.roles.ptr_eq(&other.roles) && self.policies.ptr_eq(&other.policies)
     }
@@ -109,37 +105,31 @@ impl Acl {
     }
 
     /// A policy by its id.
-    #[must_use]
     pub fn policy(&self, id: Uuid) -> Option<&Arc<AclPolicy>> {
         self.policies.get(&id)
     }
 
     /// A policy by its name.
-    #[must_use]
     pub fn policy_named(&self, name: &str) -> Option<&Arc<AclPolicy>> {
         self.policy_names.get(name).and_then(|id| self.policies.get(id))
     }
 
     /// A role by its id.
-    #[must_use]
     pub fn role(&self, id: Uuid) -> Option<&Arc<AclRole>> {
         self.roles.get(&id)
     }
 
     /// A role by its name.
-    #[must_use]
     pub fn role_named(&self, name: &str) -> Option<&Arc<AclRole>> {
         self.role_names.get(name).and_then(|id| self.roles.get(id))
     }
 
     /// A token by its accessor, expired or not.
-    #[must_use]
     pub fn token(&self, accessor: Uuid) -> Option<&Arc<Token>> {
         self.tokens.get(&accessor)
     }
 
     /// The token whose secret has this SHA-256, expired or not.
-    #[must_use]
     pub fn token_by(&self, digest: &[u8; 32]) -> Option<&Arc<Token>> {
         self.digests.get(digest).and_then(|accessor| self.tokens.get(accessor))
     }
@@ -153,13 +143,11 @@ impl Acl {
     }
 
     /// An auth method.
-    #[must_use]
     pub fn method(&self, name: &str) -> Option<&Arc<AuthMethod>> {
         self.methods.get(name)
     }
 
     /// A binding rule.
-    #[must_use]
     pub fn binding(&self, id: Uuid) -> Option<&Arc<BindingRule>> {
         self.bindings.get(&id)
     }
@@ -171,7 +159,6 @@ impl Acl {
 
     /// The policies that these grants come to in this datacenter, those of roles included. Rules that were never written
     /// come as policies without an index.
-    #[must_use]
     pub fn expanded(&self, grants: &Grants, datacenter: &str) -> Vec<Arc<AclPolicy>> {
         let roles = grants.roles.iter().filter_map(|id| self.role(*id)).map(|role| &role.grants);
         let mut found: Vec<Arc<AclPolicy>> = Vec::new();
@@ -188,7 +175,6 @@ impl Acl {
     }
 
     /// What these grants allow in this datacenter. `open`: whether that is allowed which no rule is about.
-    #[must_use]
     pub fn rights(&self, grants: &Grants, datacenter: &str, open: bool) -> Rights {
         let policies = self.expanded(grants, datacenter);
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
@@ -310,7 +296,6 @@ fn unwritten(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
 }
 
 /// Rules as a policy has them, one per line.
-#[must_use]
 pub fn written(rules: &[Rule]) -> String {
     rules.iter().map(|rule| format!("{rule}\n")).collect()
 }
@@ -333,7 +318,6 @@ fn for_everything(id: Uuid, name: &str, level: Level) -> AclPolicy {
 
 impl Store {
     /// Everything about access control.
-    #[must_use]
     pub const fn acl(&self) -> &Acl {
         &self.acl
     }

@@ -13,19 +13,16 @@ const LOCK_DELAY: Duration = Duration::from_secs(15);
 
 #[doc(hidden)]
 impl Store {
-    #[must_use]
     pub fn bridge(&self) -> Option<&Arc<Bridge>> {
         self.bridge.as_ref()
     }
 
     /// Whether keys and the other data of a move have their home in Consul.
-    #[must_use]
     pub fn defers_to_consul(&self) -> bool {
         self.bridge().is_some_and(|bridge| !matches!(bridge.phase, Phase::Finished(_) | Phase::Closed))
     }
 
     /// Whether it was restored, and no client has written a key or made a session since. Locks end by themselves.
-    #[must_use]
     pub fn is_unused_since_restore(&self) -> bool {
         let keys = self.keys_under("").map(|row| row.entry());
         let keys = keys.map(|key| if key.lock_index > 0 { key.create_index } else { key.modify_index });

@@ -50,7 +50,6 @@ pub struct PartHistory {
 
 impl PartHistory {
     /// Starts at `part`, which is what the authorizer sees of a part of `whole`. `None` for scopes that have no deltas.
-    #[must_use]
     pub fn new(whole: &Store, part: &Store) -> Option<Self> {
         let scope = part.scope.clone().filter(|scope| match scope {
             // Endpoints can change without any change on their nodes.
@@ -68,7 +67,6 @@ impl PartHistory {
     }
 
     /// Moves on to a later state of the same log. `None` if the history must start again.
-    #[must_use]
     pub fn advance(mut self, whole: &Store, may: &dyn Authorizer) -> Option<Self> {
         let mut nodes = whole.changed_nodes(&self.nodes).filter(|_| basis(whole, &self.scope) == self.basis)?;
         self.nodes = whole.node_versions();
@@ -103,7 +101,6 @@ impl PartHistory {
 
     /// What a reader with this version lacks of `whole`, the state of the last [`Self::advance`]. `None` if the version is
     /// not known here.
-    #[must_use]
     pub fn delta(&self, version: u64, whole: &Store, may: &dyn Authorizer) -> Option<Delta> {
         let at = self.versions.iter().rposition(|known| known.id == version || known.fingerprint == Some(version))?;
         let later = self.versions.range(at + 1..);
@@ -118,7 +115,6 @@ impl PartHistory {
     }
 
     /// Estimated memory in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         (self.digests.len() + self.listed()) * NODE_BYTES
     }

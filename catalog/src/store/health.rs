@@ -31,13 +31,11 @@ fn state_of(check: &Arc<Check>) -> State {
 #[doc(hidden)]
 impl Store {
     /// Whether this instance's service is below its minimum, so that being critical must not deregister it.
-    #[must_use]
     pub fn is_protected(&self, instance: &Service) -> bool {
         self.retention.row(instance).is_some_and(|row| self.retention.shortfall(&row.pool) > 0)
     }
 
     /// As [`Self::is_protected`], for the instance of a check, or for any on its node.
-    #[must_use]
     pub fn protects_subject_of(&self, check: &Check) -> bool {
         match self.service(&check.node, &check.service_id) {
             Some(instance) => self.is_protected(instance),
@@ -46,18 +44,15 @@ impl Store {
     }
 
     /// Whether the service of any instance on this node has a minimum.
-    #[must_use]
     pub fn has_minimum_on(&self, node: &str) -> bool {
         super::key::under(&self.retention.rows, [&*folded(node)])
             .any(|row| self.retention.settings_of(&row.pool).minimum(1) > 0)
     }
 
-    #[must_use]
     pub fn has_health_settings(&self) -> bool {
         !self.retention.settings.is_empty()
     }
 
-    #[must_use]
     pub fn retained_count(&self) -> usize {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
@@ -76,7 +71,6 @@ impl Store {
     }
 
     /// The command that is due at this log time.
-    #[must_use]
     pub fn retention_expiry(&self, now_ms: u64) -> Option<HealthCommand> {
         self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
     }

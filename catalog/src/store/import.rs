@@ -61,7 +61,6 @@ pub enum ImportRow {
 
 impl Import {
     /// The rows so far.
-    #[must_use]
     pub const fn store(&self) -> &Store {
         &self.store
     }

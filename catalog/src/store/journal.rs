@@ -96,7 +96,6 @@ impl Store {
     }
 
     /// What the leader last saw of a server, and when.
-    #[must_use]
     pub fn server_state(&self, name: &str) -> Option<(ServerState, u64)> {
         let key = folded(name);
         self.journal.of(EventKind::Server).find_map(|entry| match &entry.event {

@@ -65,25 +65,21 @@ impl Service {
 
 impl Store {
     /// The config entries.
-    #[must_use]
     pub const fn config_entries(&self) -> &ConfigEntries {
         &self.mesh.entries
     }
 
     /// The virtual address of a service of the mesh.
-    #[must_use]
     pub fn virtual_address(&self, service: &str) -> Option<Ipv4Addr> {
         self.mesh.addresses.get(&*folded(service)).map(|offset| Ipv4Addr::from_bits(NETWORK.to_bits() | offset))
     }
 
     /// The number of services that have a virtual address.
-    #[must_use]
     pub fn virtual_address_count(&self) -> usize {
         self.mesh.addresses.len()
     }
 
     /// The CA's earlier roots, and its settings as they were written.
-    #[must_use]
     pub const fn rotation(&self) -> Option<&Arc<Rotation>> {
         self.mesh.rotation.as_ref()
     }
@@ -200,7 +196,6 @@ impl Store {
 
     /// The settings of the external provider that holds the root's key, with their credentials, in JSON.
     #[doc(hidden)]
-    #[must_use]
     pub fn ca_provider(&self) -> Option<&Secret> {
         self.mesh.provider.as_deref()
     }

@@ -19,7 +19,6 @@ impl<'a> NodeRange<'a> {
     pub const ALL: Self = Self { start: "", end: Bound::Unbounded };
 
     /// From `start` up to, but without, `end`.
-    #[must_use]
     pub fn new(start: &'a str, end: Option<&'a str>) -> Self {
         Self { start, end: end.map_or(Bound::Unbounded, Bound::Excluded) }
     }
@@ -53,7 +52,6 @@ impl std::fmt::Debug for NodeVersions {
 
 impl Store {
     /// See [`NodeVersions`]. Costs O(1).
-    #[must_use]
     pub fn node_versions(&self) -> NodeVersions {
         NodeVersions { rows: self.nodes.rows().clone(), restored: self.restored }
     }
@@ -61,7 +59,6 @@ impl Store {
     /// The folded names, in order, of the nodes that were added, removed, or had anything on them changed since `other`
     /// was taken from a store of the same log. `None` if a restore lies between the two. Parts of the table that both
     /// share are skipped, so this costs what has changed.
-    #[must_use]
     pub fn changed_nodes(&self, other: &NodeVersions) -> Option<Vec<Arc<str>>> {
         let name = |item| match item {
             DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {

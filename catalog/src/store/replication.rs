@@ -27,13 +27,11 @@ fn without_key(authority: &Authority) -> Authority {
 
 impl Store {
     /// Present if this datacenter copies a primary.
-    #[must_use]
     pub fn replication(&self) -> Option<&Replication> {
         self.secondary.replication.as_deref()
     }
 
     /// The intermediate CAs of this datacenter, the newest last. Empty if it has the key of its root.
-    #[must_use]
     pub fn intermediates(&self) -> &[Intermediate] {
         if self.authority().is_some_and(|root| root.key.is_empty()) { &self.secondary.intermediates } else { &[] }
     }
@@ -46,13 +44,11 @@ impl Store {
     }
 
     /// The CA that signs certificates here: the newest intermediate, or else the root.
-    #[must_use]
     pub fn signer(&self) -> Option<&Arc<Authority>> {
         self.intermediates().last().map(|intermediate| &intermediate.authority).or_else(|| self.authority())
     }
 
     /// The certificates that follow a leaf, in DER: the intermediate, and the root as signed by its predecessor.
-    #[must_use]
     pub fn signer_chain(&self) -> Vec<&[u8]> {
         let intermediate = self.intermediates().last().map(|newest| &*newest.authority.certificate);
         let cross_signed = self.rotation().map(|rotation| &*rotation.cross_signed);
@@ -60,14 +56,12 @@ impl Store {
     }
 
     /// The roots, as a secondary gets them.
-    #[must_use]
     pub fn roots(&self) -> Option<Roots> {
         let active = Authority { create_index: Index(0), modify_index: Index(0), ..without_key(self.authority()?) };
         Some(Roots { active, rotation: self.rotation().map(|rotation| (**rotation).clone()).unwrap_or_default() })
     }
 
     /// The primary's roots, together with those that this datacenter has used and must trust for a while longer.
-    #[must_use]
     pub fn merge_roots(&self, primary: &Roots, now_ms: u64) -> Roots {
         let mut merged = primary.clone();
         let Some(Roots { active, rotation }) = self.roots() else { return merged };

@@ -87,7 +87,6 @@ const fn needed_level(store: &Store) -> u32 {
 
 impl Store {
     /// This store without the state of restores and of a move: what a backup holds.
-    #[must_use]
     pub fn without_staging(&self) -> Self {
         Self { staging: None, bridge: None, restore_index: Index(0), predecessors: Vec::new(), ..self.clone() }
     }

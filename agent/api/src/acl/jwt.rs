@@ -177,9 +177,6 @@ pub struct Trust {
 
 impl Trust {
     /// Reads the `Config` of an auth method that lists its keys.
-    ///
-    /// # Errors
-    /// [`BadTrust`].
     pub fn read(config: &Value) -> Result<Self, BadTrust> {
         let trust = Self::parse(config)?;
         match &trust.source {
@@ -234,7 +231,6 @@ impl Trust {
     }
 
     /// The claims that a login may be known by, all of them empty.
-    #[must_use]
     pub fn blank(&self) -> Claims {
         Claims {
             values: self.values.values().map(|name| (name.clone(), String::new())).collect(),
@@ -243,9 +239,6 @@ impl Trust {
     }
 
     /// What this token claims, if it is to be believed at this time.
-    ///
-    /// # Errors
-    /// [`BadJwt`].
     pub fn claims(&self, token: &str, unix_s: u64) -> Result<Claims, BadJwt> {
         let jwt = self.admit(token)?;
         if !jwt.is_signed_by(&self.keys) {
@@ -369,14 +362,12 @@ pub struct Signer {
 
 impl Signer {
     /// Draws a key; `None` if the system gives no randomness.
-    #[must_use]
     pub fn new() -> Option<Self> {
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new()).ok()?;
         Self::of(document.as_ref())
     }
 
     /// Reads what [`Self::pem`] has written.
-    #[must_use]
     pub fn read(pem: &str) -> Option<Self> {
         Self::of(PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok()?.secret_pkcs8_der())
     }
@@ -388,19 +379,16 @@ impl Signer {
     }
 
     /// The private key.
-    #[must_use]
     pub fn pem(&self) -> String {
         pem::wrapped("PRIVATE KEY", &self.private_der)
     }
 
     /// The key by which others verify the tokens.
-    #[must_use]
     pub fn public_pem(&self) -> String {
         pem::wrapped("PUBLIC KEY", &self.public_der)
     }
 
     /// A token with these claims; `None` if the system gives no randomness.
-    #[must_use]
     pub fn sign(&self, claims: &Value) -> Option<String> {
         let part = |value: &str| URL_SAFE_NO_PAD.encode(value);
         let signed = format!("{}.{}", part(r#"{"alg":"ES256","typ":"JWT"}"#), part(&claims.to_string()));

@@ -50,9 +50,6 @@ impl KeySet {
     }
 
     /// Reads a JSON Web Key Set. Keys that cannot verify a signature are ignored (RFC 7517 §5).
-    ///
-    /// # Errors
-    /// [`BadKeySet`].
     pub fn from_jwks(document: &[u8]) -> Result<Self, BadKeySet> {
         let document: Value = serde_json::from_slice(document).or(Err(BadKeySet::Syntax))?;
         let keys = match document.get("keys") {

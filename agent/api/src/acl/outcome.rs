@@ -8,7 +8,6 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// The outcome in place of that of a command that this client may not have done.
-#[must_use]
 pub fn refusal(refused: Denied, speaker: &Speaker) -> Outcome {
     let denied = |right: &Right| Refusal::Denied { why: speaker.lacks(right), rule: right.rule().to_string() };
     match refused {
@@ -26,7 +25,6 @@ pub fn refusal(refused: Denied, speaker: &Speaker) -> Outcome {
 }
 
 /// The outcome in place of that of a command whose client has no valid token.
-#[must_use]
 pub fn unknown(stranger: Stranger) -> Outcome {
     Outcome::Refused(Refusal::Denied { why: stranger.to_string(), rule: String::new() })
 }

@@ -63,9 +63,6 @@ pub enum Ignored {
 
 impl Rules {
     /// Reads a new policy. A word that no edition of Consul knows is refused: misspelt, it would protect nothing.
-    ///
-    /// # Errors
-    /// [`BadRules`].
     pub fn parse(text: &str) -> Result<Self, BadRules> {
         let parsed = Self::from_tree(&config::file::parse_once(text).map_err(BadRules::Syntax)?)?;
         let is_foreign = |word: &str| FOREIGN.contains(&word.to_lowercase().trim_end_matches("_prefix"));
@@ -81,9 +78,6 @@ impl Rules {
 
     /// Reads a policy that Consul has stored, as Consul does: unknown words are ignored, and of a key that is written
     /// twice the last one applies.
-    ///
-    /// # Errors
-    /// [`BadRules`].
     pub fn parse_stored(text: &str) -> Result<Self, BadRules> {
         let (mut tree, _warnings) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
         // Releases that did not know these words took any value for them.

@@ -94,7 +94,6 @@ pub static ANYONE: Speaker = Speaker { who: Who::Anyone, may: May(None), expires
 
 impl Speaker {
     /// Says which right is missing, in Consul's words.
-    #[must_use]
     pub fn lacks(&self, right: &Right) -> String {
         let Right { access, resource, name } = right;
         let on = if name.is_empty() { String::new() } else { format!(" on {name:?}") };
@@ -111,7 +110,6 @@ impl Speaker {
     }
 
     /// Whether a client is told that something was left out. One without a token is not, as in Consul.
-    #[must_use]
     pub fn hears_of_filters(&self) -> bool {
         self.who != Who::Anonymous
     }

@@ -20,7 +20,6 @@ const KNOWN_MAX: usize = 16_384;
 const SECRET_MAX: usize = 1024;
 
 /// SHA-256 of a secret, by which its token is found.
-#[must_use]
 pub fn digest(secret: &str) -> [u8; 32] {
     let digest = ring::digest::digest(&ring::digest::SHA256, secret.as_bytes());
     digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
@@ -101,7 +100,6 @@ fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
 }
 
 impl Speakers {
-    #[must_use]
     pub fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
         Self {
             tokens: RwLock::new(config.tokens.clone()),
@@ -115,18 +113,15 @@ impl Speakers {
     }
 
     /// Whether there is access control.
-    #[must_use]
     pub const fn enabled(&self) -> bool {
         self.config.enabled
     }
 
-    #[must_use]
     pub const fn config(&self) -> &AclConfig {
         &self.config
     }
 
     /// The agent's own tokens.
-    #[must_use]
     pub fn tokens(&self) -> AgentTokens {
         read(&self.tokens).clone()
     }
@@ -149,7 +144,6 @@ impl Speakers {
     }
 
     /// The secret with which the agent writes to the catalog.
-    #[must_use]
     pub fn credential(&self, credential: &Credential) -> String {
         let tokens = read(&self.tokens);
         let first = |secrets: &[&Secret]| {
@@ -164,13 +158,11 @@ impl Speakers {
     }
 
     /// The secret that counts for a request with this one: that of the agent if it has none.
-    #[must_use]
     pub fn secret_for(&self, given: &str) -> String {
         if given.is_empty() { read(&self.tokens).default.reveal().to_owned() } else { given.to_owned() }
     }
 
     /// The secret that counts for DNS.
-    #[must_use]
     pub fn secret_for_dns(&self) -> String {
         let tokens = read(&self.tokens);
         let own = if tokens.dns.reveal().is_empty() { &tokens.default } else { &tokens.dns };
@@ -178,15 +170,11 @@ impl Speakers {
     }
 
     /// Any client, where there is no access control or none is needed.
-    #[must_use]
     pub fn anyone(&self) -> Arc<Speaker> {
         Arc::clone(&self.anyone)
     }
 
     /// Who this is, if that can be said without the catalog.
-    ///
-    /// # Errors
-    /// [`Stranger`].
     pub fn without_catalog(&self, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
         if !self.config.enabled {
             return Ok(Some(self.anyone()));
@@ -208,9 +196,6 @@ impl Speakers {
     }
 
     /// Who this is by the tables of a server.
-    ///
-    /// # Errors
-    /// [`Stranger`].
     pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Speaker>, Stranger> {
         let lives = |speaker: &Speaker| speaker.expires_ms.is_none_or(|end| now_ms < end);
         {
@@ -231,9 +216,6 @@ impl Speakers {
     }
 
     /// Who this is, for an agent that asks.
-    ///
-    /// # Errors
-    /// [`Stranger`].
     pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Identified, Stranger> {
         let anonymous = secret.is_empty();
         let none = Grants::default();
@@ -255,7 +237,6 @@ impl Speakers {
     }
 
     /// What a server told of a token, and whether that still counts without asking again.
-    #[must_use]
     pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Speaker>, bool)> {
         let (speaker, at) = read(&self.known).speakers.get(secret).cloned()?;
         let AclConfig { ttl, role_ttl, .. } = self.config;
@@ -323,7 +304,6 @@ impl Speakers {
 
     /// Who this counts as while no server can be asked. `last`: what was told of the token before. One that has ended gives
     /// nothing.
-    #[must_use]
     pub fn without_servers(&self, secret: &str, last: Option<Arc<Speaker>>, now_ms: u64) -> Arc<Speaker> {
         let by_default = |open| {
             let who = if secret.is_empty() { Who::Anonymous } else { Who::Token(Uuid::nil()) };

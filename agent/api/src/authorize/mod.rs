@@ -37,9 +37,6 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
 const SERVERS_MAX: usize = 5;
 
 /// Who speaks with this secret, by what this server knows.
-///
-/// # Errors
-/// [`Stranger`].
 pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     let speakers = host.speakers();
     match speakers.without_catalog(secret)? {
@@ -50,9 +47,6 @@ pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc
 
 /// What this token may see of a part of the catalog, by what this server knows. A prepared query may speak for those who run
 /// it.
-///
-/// # Errors
-/// [`Stranger`].
 pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<May, Stranger> {
     let own = match scope {
         Scope::Prepared(name) => own_token(&view.store, name),
@@ -67,9 +61,6 @@ fn own_token(store: &Store, query: &str) -> Option<String> {
 }
 
 /// Who speaks with this secret, by what this server knows or others told this agent.
-///
-/// # Errors
-/// [`Stranger`].
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
 }
@@ -81,9 +72,6 @@ pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
 }
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
-///
-/// # Errors
-/// [`Stranger`].
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
     let speakers = host.speakers();
     if let Some(known) = speakers.without_catalog(secret)? {
@@ -148,17 +136,11 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
 }
 
 /// Whether the client with this token may have a backup, by what this server knows. It holds all secrets.
-///
-/// # Errors
-/// The refusal.
 pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
     permitted_here(host, view, secret, Resource::Acl, "")
 }
 
 /// Whether the agent with this token may speak for this node, by what this server knows.
-///
-/// # Errors
-/// The refusal.
 pub(crate) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
     permitted_here(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
@@ -210,9 +192,6 @@ pub(crate) async fn route<H: Host>(
 }
 
 /// Prepares a read for this client: it may ask this, and sees what it may.
-///
-/// # Errors
-/// The refusal.
 pub(crate) async fn read<H: Host>(
     host: &H,
     view: &View,
@@ -239,9 +218,6 @@ pub(crate) async fn read<H: Host>(
 
 /// Whether a client may still see what its read has waited for: its token may have ended or changed meanwhile. If its rights
 /// are others now, the read has them, and is to be carried out again.
-///
-/// # Errors
-/// The refusal.
 pub(crate) async fn after_wait<H: Host>(
     host: &H,
     view: &View,
@@ -289,9 +265,6 @@ pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), R
 }
 
 /// Whether this client may have the agent do something.
-///
-/// # Errors
-/// The refusal.
 pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Permission) -> Result<(), Reply> {
     if !host.speakers().enabled() {
         return Ok(());

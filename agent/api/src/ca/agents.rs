@@ -107,9 +107,6 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
 }
 
 /// Makes an authority.
-///
-/// # Errors
-/// [`NotSigned`].
 pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let serial = serial()?;
@@ -181,7 +178,6 @@ fn covered(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: 
 }
 
 /// From when to when a certificate in DER is valid, in seconds since 1970; `None` if it cannot be read.
-#[must_use]
 pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let seconds = |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or_default();

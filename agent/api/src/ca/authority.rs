@@ -53,7 +53,6 @@ pub struct Key {
 pub const FIRST_SERIAL: u64 = 2;
 
 /// The name of a cluster in certificates.
-#[must_use]
 pub fn trust_domain(id: Uuid) -> String {
     format!("{id}.consul")
 }
@@ -133,9 +132,6 @@ pub enum ImportError {
 }
 
 /// An existing root with its key, both in PEM. It has the default settings, and neither serial number nor indexes.
-///
-/// # Errors
-/// [`ImportError`].
 pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Authority, ImportError> {
     let root = without_key(trust_domain, certificate).ok_or(IssueError::Certificate)?;
     let key = PrivateKey::from_pem(key)?;
@@ -145,7 +141,6 @@ pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Author
 
 /// As [`import`], for a root that only verifies. `None` if the text holds no certificate.
 #[doc(hidden)]
-#[must_use]
 pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
     let certificate = der(certificate);
     let (not_before, not_after) = super::agents::validity(&certificate)?;
@@ -156,7 +151,6 @@ pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
 
 /// The first certificate of a text in PEM, or nothing.
 #[doc(hidden)]
-#[must_use]
 pub fn der(pem: &str) -> Bytes {
     lictor_pki::certificates(pem.as_bytes()).first().map(|der| Bytes::copy_from_slice(der)).unwrap_or_default()
 }
@@ -273,7 +267,6 @@ pub enum Holder {
 }
 
 /// Whom a certificate in DER is for.
-#[must_use]
 pub fn holder(certificate: &[u8]) -> Holder {
     match Identity::of(certificate) {
         Identity::Agent(_) => Holder::Agent,

@@ -4,13 +4,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 /// A certificate in DER as text.
-#[must_use]
 pub fn certificate(der: &[u8]) -> String {
     wrapped("CERTIFICATE", der)
 }
 
 /// A private key in SEC 1 form as text.
-#[must_use]
 pub fn key(sec1: &[u8]) -> String {
     wrapped("EC PRIVATE KEY", sec1)
 }

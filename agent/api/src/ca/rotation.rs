@@ -40,9 +40,6 @@ pub enum RootError {
 }
 
 /// The root that these settings ask for.
-///
-/// # Errors
-/// [`RootError`].
 pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64) -> Result<Authority, RootError> {
     let CaSettings { signing, root_certificate, private_key, key_kind, .. } = settings;
     let root = match (root_certificate.is_empty(), private_key.reveal()) {
@@ -64,9 +61,6 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
 }
 
 /// The update that applies these settings. The root stays unless they name another key, certificate or kind of key.
-///
-/// # Errors
-/// [`RootError`].
 pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<CaUpdate, RootError> {
     // A former secondary needs a root of its own, even with the same settings.
     let is_replaced = (forced && active.key.is_empty()) || !describes(settings, active)?;

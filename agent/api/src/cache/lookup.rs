@@ -35,7 +35,6 @@ pub struct Staleness {
 }
 
 impl Staleness {
-    #[must_use]
     pub const fn of(config: &DnsConfig) -> Self {
         Self { allowed: config.allow_stale, max: config.max_stale }
     }

@@ -32,9 +32,6 @@ pub async fn part<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) 
 }
 
 /// What this token may see of a part of this server's view.
-///
-/// # Errors
-/// [`Stranger`].
 pub fn seen<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, Stranger> {
     filtered(host, view, scope, token).map(Filtered::into_inner)
 }

@@ -23,19 +23,16 @@ pub enum Shape {
 
 impl Shape {
     /// Whether its rows can change without a new index, so that it has to be read again and again.
-    #[must_use]
     pub const fn is_polled(self) -> bool {
         matches!(self, Self::Members | Self::State | Self::Troubles)
     }
 
     /// Whether the order of its rows matters, so that they are always told together.
-    #[must_use]
     pub const fn is_ordered(self) -> bool {
         matches!(self, Self::Troubles | Self::Changes)
     }
 
     /// Whether it changes with everything in the catalog, so that several changes are told together.
-    #[must_use]
     pub const fn is_broad(self) -> bool {
         matches!(self, Self::Instances | Self::Troubles | Self::Changes)
     }
@@ -49,7 +46,6 @@ pub struct Position {
 }
 
 impl Position {
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (stream, number) = text.split_once('-')?;
         Some(Self { stream: u64::from_str_radix(stream, 16).ok()?, number: number.parse().ok()? })
@@ -67,7 +63,6 @@ pub struct Watch {
 
 impl Watch {
     /// The read as the leader answers it, while there is one.
-    #[must_use]
     pub fn fresh(&self) -> Call {
         Call { params: self.read.params.without("stale"), ..self.read.clone() }
     }

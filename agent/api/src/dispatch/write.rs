@@ -38,7 +38,6 @@ pub(super) async fn act<H: Host>(
 }
 
 /// The result of an act of the agent itself.
-#[must_use]
 pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
     let pretty = http::pretty(facts, call);
     Attempt::Done(match answer {

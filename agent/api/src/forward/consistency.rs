@@ -26,7 +26,6 @@ pub enum Placement {
 
 /// Where a plan can be carried out: any server that has caught up answers stale reads; everything else about the
 /// catalog needs the leader.
-#[must_use]
 pub fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
         Plan::Answer(_)
@@ -44,7 +43,6 @@ pub fn place(plan: &Plan, view: &View) -> Placement {
 }
 
 /// Where a read can be answered.
-#[must_use]
 pub fn place_read(consistency: Consistency, view: &View) -> Placement {
     match consistency {
         Consistency::Stale if view.caught_up => Placement::Here,
@@ -54,7 +52,6 @@ pub fn place_read(consistency: Consistency, view: &View) -> Placement {
 }
 
 /// Where a write can be proposed.
-#[must_use]
 pub fn place_write(view: &View) -> Placement {
     match &view.leader {
         _ if view.leading => Placement::Here,

@@ -282,7 +282,6 @@ impl<'a, H: Host> Consul<'a, H> {
 }
 
 /// For a segment of a path.
-#[must_use]
 pub fn escape(name: &str) -> impl std::fmt::Display {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
     utf8_percent_encode(name, RESERVED)

@@ -44,7 +44,6 @@ pub struct RetryState {
 }
 
 impl RetryState {
-    #[must_use]
     pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
         Self { hops, operation, hold_until, tries: 0, lost: false }
     }
@@ -71,7 +70,6 @@ impl RetryState {
 }
 
 /// The result of a proposal.
-#[must_use]
 pub fn proposed(answer: Answer) -> Attempt<Outcome> {
     match answer {
         Answer::Applied(outcome) => Attempt::Done(outcome),
@@ -80,7 +78,6 @@ pub fn proposed(answer: Answer) -> Attempt<Outcome> {
 }
 
 /// The answer when the hold time is over.
-#[must_use]
 pub fn given_up(why: Unserved) -> Reply {
     match why {
         Unserved::Busy => Reply::text(429, why.to_string()),
@@ -90,7 +87,6 @@ pub fn given_up(why: Unserved) -> Reply {
 }
 
 /// The answer to a write whose own answer was lost.
-#[must_use]
 pub fn outcome_unknown() -> Reply {
     Reply::text(
         500,

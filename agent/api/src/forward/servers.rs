@@ -136,7 +136,6 @@ pub(crate) async fn pass_to_leader<H: Host>(
 }
 
 /// Whether a call that is held may be served now: another server leads, or this one can serve.
-#[must_use]
 pub fn other_leadership(old: &View, new: &View) -> bool {
     let leadership =
         |view: &View| (view.leader.as_ref().map(|leader| leader.rpc), view.leading, view.epoch, view.caught_up);
@@ -144,7 +143,6 @@ pub fn other_leadership(old: &View, new: &View) -> bool {
 }
 
 /// Whether the living servers differ between two views.
-#[must_use]
 pub fn other_servers(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
     let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
     !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)

@@ -273,7 +273,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    #[must_use]
     pub fn of(servers: &[Server]) -> Self {
         Self::count(servers.iter().map(|server| (server, server.health.is_some_and(|health| health.healthy))))
     }
@@ -287,7 +286,6 @@ impl Tally {
 
 /// A report on the servers, by their leader. The terms of other servers' logs are not known: as far as the leader knows
 /// a follower's log, it is of the current term.
-#[must_use]
 pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
     let servers: Vec<Known<'_>> =
         context.view.servers.iter().map(|server| Known::of(context, server, context.unix_ms)).collect();

@@ -64,7 +64,6 @@ pub(crate) fn connection(call: &Call) -> Result<Connection, Reply> {
 }
 
 /// A service as a registration has it.
-#[must_use]
 pub fn service_json(service: &lictor_catalog::Service) -> serde_json::Value {
     serde_json::json!(super::wire::WireService::of(service).bare())
 }

@@ -133,7 +133,6 @@ pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 /// The call that [`sign`] answers.
-#[must_use]
 pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
     let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
     let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
@@ -141,14 +140,12 @@ pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
 }
 
 /// The leader's answer to it: a certificate, and how long it is valid.
-#[must_use]
 pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply {
     signed_with(certificate, &[], index, life)
 }
 
 /// As [`signed`]. The certificate is followed by these intermediate ones in DER.
 #[doc(hidden)]
-#[must_use]
 pub fn signed_with(certificate: &Certificate, chain: &[&[u8]], index: Index, life: Duration) -> Reply {
     let mut leaf = wire::Leaf::of(certificate, index.0);
     leaf.cert_pem.extend(chain.iter().map(|intermediate| pem::certificate(intermediate)));

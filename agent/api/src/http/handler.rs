@@ -50,7 +50,6 @@ impl<'a> Context<'a> {
 pub type Handler = fn(&Context<'_>, &Call, rest: &str) -> Result<Plan, Reply>;
 
 /// Whether the answer is indented: `?pretty`, or always under `-dev`.
-#[must_use]
 pub fn pretty(facts: &Facts, call: &Call) -> bool {
     facts.config.dev || call.params.has("pretty")
 }

@@ -111,7 +111,6 @@ impl Pool {
 }
 
 /// The answer to an order: the keys of a list, nothing, or who did not do it.
-#[must_use]
 pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let own = Pool { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
     of_datacenters(&[own], listed, facts, call)

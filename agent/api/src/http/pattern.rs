@@ -11,7 +11,6 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    #[must_use]
     pub const fn new(template: &'static str) -> Self {
         let bytes = template.as_bytes();
         let mut open = bytes.len();
@@ -36,26 +35,22 @@ impl Pattern {
     }
 
     /// As written, which is also OpenAPI's notation.
-    #[must_use]
     pub const fn template(&self) -> &'static str {
         self.template
     }
 
     /// The name of the id.
-    #[must_use]
     pub const fn id(&self) -> Option<&'static str> {
         self.id
     }
 
     /// A path of this pattern. The id must already be percent-encoded if it needs to be.
-    #[must_use]
     pub fn path(&self, id: &str) -> String {
         if self.id.is_some() { [self.before, id, self.after].concat() } else { self.template.to_owned() }
     }
 
     /// The id in a path, still percent-encoded; empty if the pattern has none. `None`: the path does not match. If a
     /// pattern ends with its id, a path without the last slash has an empty id.
-    #[must_use]
     pub fn id_in<'p>(&self, path: &'p str) -> Option<&'p str> {
         if self.id.is_none() {
             return (path == self.template).then_some("");

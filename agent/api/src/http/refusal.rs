@@ -30,7 +30,6 @@ pub(super) const fn prefix(refusal: &Refusal) -> &'static str {
 }
 
 /// Consul's text for a command that conflicts with the state.
-#[must_use]
 pub fn text(refusal: &Refusal) -> String {
     match refusal {
         Refusal::MissingService { node: _, service: _ } => "Missing service registration".to_owned(),
@@ -125,7 +124,6 @@ fn of_acl(refusal: &AclRefusal) -> String {
 }
 
 /// Consul's words for an operation of a transaction that failed.
-#[must_use]
 pub fn fault(fault: &TxnFault) -> String {
     match fault {
         TxnFault::Missing(thing) => format!("{} doesn't exist", self::thing(thing)),

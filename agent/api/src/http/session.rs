@@ -140,7 +140,6 @@ fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
 }
 
 /// Consul ends a session only after twice its TTL, and so does lictor unless configured otherwise.
-#[must_use]
 pub fn lifetime(ttl: Duration, exact: bool) -> Duration {
     if exact { ttl } else { ttl.saturating_mul(2) }
 }

@@ -44,7 +44,6 @@ pub struct Instances {
 
 impl Instances {
     /// The number of instances of each kind.
-    #[must_use]
     pub const fn by_kind(&self) -> [(&'static str, u64); 6] {
         [
             ("connect-proxy", self.connect_proxy),

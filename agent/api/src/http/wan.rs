@@ -73,7 +73,6 @@ pub struct ReplicationStatus {
 
 impl ReplicationStatus {
     /// For how long changes in the primary may have been missed; `None` while this server does not replicate.
-    #[must_use]
     pub fn lag(&self, now: Instant) -> Option<Duration> {
         let silence = now.since(self.confirmed?);
         Some(if silence < HEARTBEAT_MAX { Duration::ZERO } else { silence })

@@ -190,13 +190,11 @@ impl Evaluated {
 
 impl Evaluation {
     /// The memory in bytes to reserve before it runs.
-    #[must_use]
     pub fn reservation(&self) -> usize {
         if matches!(self.lane, Lane::Bulk | Lane::Lists) { self.size } else { 0 }
     }
 
     /// Whether it updates a watched list. That must not wait for the memory of full reads.
-    #[must_use]
     pub fn is_update(&self) -> bool {
         self.lane == Lane::Lists
     }

@@ -83,7 +83,6 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer, l
 }
 
 /// Evaluates and encodes a read at once.
-#[must_use]
 pub fn find(
     view: &Arc<View>,
     local: &LocalView,

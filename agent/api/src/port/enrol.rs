@@ -62,9 +62,6 @@ pub enum NotEnrolled {
 }
 
 /// A certificate for a client agent, in DER, by the cluster's own authority.
-///
-/// # Errors
-/// [`NotEnrolled`].
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
     let (authority, identity) = issuer(host, asked)?;
     let valid_for = (&asked.names[..], &asked.addresses[..]);
@@ -105,9 +102,6 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
 
 /// The settings for an agent that has shown its introduction, as a configuration in JSON. Only the leader gives them.
 /// `key`: the one that seals gossip.
-///
-/// # Errors
-/// [`NotEnrolled`].
 pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
     settings_for(host, asked, None, key).await
 }

@@ -78,7 +78,6 @@ pub struct Origin {
 }
 
 impl Origin {
-    #[must_use]
     pub fn new(source: Source, meta: &Meta) -> Self {
         let servers = meta.configuration.servers.iter().map(|server| server.id).filter(|id| !id.is_nil());
         Self { source, servers: servers.collect() }

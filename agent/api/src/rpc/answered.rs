@@ -39,9 +39,6 @@ impl From<Answered> for Message {
 }
 
 /// Decodes [`Answered`], whose body then shares the memory of `bytes`.
-///
-/// # Errors
-/// [`Malformed`].
 pub fn decode_answered(bytes: &Bytes) -> Result<Answered, Malformed> {
     match postcard::take_from_bytes(bytes).or(Err(Malformed))? {
         (Head::Reply { status, headers, length }, body) if body.len() == length => {

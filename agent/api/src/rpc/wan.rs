@@ -30,7 +30,6 @@ pub(super) const PATHS: [&str; 7] =
     [REQUEST, REQUEST_WITH_AGE, HELLO, SAVE, RELAY_PART, RELAY_PART_WITH_AGE, RELAY_SAVE];
 
 /// Whether a path is for connections between datacenters.
-#[must_use]
 pub fn is_remote(path: &str) -> bool {
     matches!(path, REQUEST | REQUEST_WITH_AGE | HELLO | SAVE)
 }

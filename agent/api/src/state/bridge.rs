@@ -57,7 +57,6 @@ pub struct Findings {
 }
 
 impl Findings {
-    #[must_use]
     pub fn all_problems(&self) -> Vec<String> {
         let mut all: Vec<_> = self.problems.values().flatten().cloned().collect();
         all.sort_unstable();

@@ -82,9 +82,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// The cluster of a kubeconfig file, by default that of `kubectl`, or else of this pod.
-    ///
-    /// # Errors
-    /// [`Error`].
     pub async fn find(kubeconfig: Option<String>) -> Result<Self, Error> {
         Ok(Self { server: access::find(kubeconfig.as_deref()).await?.server, kubeconfig })
     }

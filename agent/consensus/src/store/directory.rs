@@ -9,9 +9,6 @@ pub const SEGMENT_BYTES: u64 = 4 << 20;
 /// Files by number. Only one store uses a directory at a time.
 pub trait Directory: Send {
     /// The numbers of all segments, in any order.
-    ///
-    /// # Errors
-    /// The system's error.
     fn list(&self) -> io::Result<Vec<u64>>;
 
     /// # Errors
@@ -25,29 +22,18 @@ pub trait Directory: Send {
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>>;
 
     /// A power failure may undo the removal.
-    ///
-    /// # Errors
-    /// The system's error.
     fn remove(&self, number: u64) -> io::Result<()>;
 
-    /// # Errors
-    /// The system's error.
     fn read_watermark(&self) -> io::Result<Vec<u8>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Overwrites a small file beside the segments, without a sync.
-    ///
-    /// # Errors
-    /// The system's error.
     fn write_watermark(&self, _content: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Takes a segment out of the list, and keeps its content for the operator.
-    ///
-    /// # Errors
-    /// The system's error.
     fn orphan(&self, _number: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -21,7 +21,6 @@ pub enum Integrity {
 
 impl Integrity {
     /// Whether acknowledged entries may be missing.
-    #[must_use]
     pub const fn is_unconfirmed(self) -> bool {
         matches!(self, Self::Torn | Self::Shortened)
     }
@@ -39,7 +38,6 @@ impl Integrity {
 impl LogStore {
     /// As of the time when the store was opened.
     #[doc(hidden)]
-    #[must_use]
     pub const fn integrity(&self) -> Integrity {
         self.integrity
     }

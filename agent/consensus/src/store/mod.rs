@@ -185,7 +185,6 @@ pub struct Volatile;
 
 impl Volatile {
     /// What a store that keeps nothing always starts from. `fresh` must be random.
-    #[must_use]
     pub fn recovered(fresh: EngineId) -> Recovered {
         Recovered { engine: fresh, was_new: true, ..Recovered::default() }
     }

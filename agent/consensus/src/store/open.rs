@@ -200,7 +200,6 @@ impl LogStore {
 
     /// Size in bytes of the incomplete write that was cut off the last segment when the store was opened.
     #[doc(hidden)]
-    #[must_use]
     pub const fn discarded_bytes(&self) -> usize {
         self.discarded
     }

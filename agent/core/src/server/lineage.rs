@@ -16,7 +16,6 @@ fn generation(cluster: Uuid) -> u16 {
 }
 
 /// The id under which a recovered cluster goes on; `drawn` is random.
-#[must_use]
 pub fn next(cluster: Uuid, drawn: Uuid) -> Uuid {
     let mut bytes = drawn.into_bytes();
     bytes[..LINEAGE].copy_from_slice(&cluster.as_bytes()[..LINEAGE]);
@@ -25,7 +24,6 @@ pub fn next(cluster: Uuid, drawn: Uuid) -> Uuid {
 }
 
 /// Whether `theirs` is a later generation of `ours`. Generations wrap around; half of them lie ahead.
-#[must_use]
 pub fn supersedes(theirs: Uuid, ours: Uuid) -> bool {
     let same = theirs.as_bytes()[..LINEAGE] == ours.as_bytes()[..LINEAGE];
     same && (1..0x8000).contains(&generation(theirs).wrapping_sub(generation(ours)))

@@ -193,7 +193,6 @@ impl Reconciler {
     }
 
     /// Whether the last pass has looked at all members.
-    #[must_use]
     pub const fn is_finished(&self) -> bool {
         self.left.is_none()
     }
@@ -236,7 +235,6 @@ impl Reconciler {
     }
 
     /// When a node that gossip does not know has to be looked at again.
-    #[must_use]
     pub const fn due(&self) -> Option<Instant> {
         self.due
     }

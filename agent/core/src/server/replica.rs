@@ -122,7 +122,6 @@ impl Replica {
     /// `store` is the state at the engine's snapshot. `rng`: the ids of read-index requests and writes must not repeat
     /// across servers and restarts, or an answer to an earlier process, or an entry of another leader, would be taken
     /// for this one's.
-    #[must_use]
     pub fn new(engine: Box<dyn Engine + Send>, lease: Lease, store: Store, rng: &mut Rng, now: Instant) -> Self {
         let status = engine.status();
         Self {
@@ -159,7 +158,6 @@ impl Replica {
         }
     }
 
-    #[must_use]
     pub const fn status(&self) -> &Status {
         &self.status
     }
@@ -168,25 +166,21 @@ impl Replica {
         self.disk.has_failed()
     }
 
-    #[must_use]
     pub const fn store(&self) -> &Store {
         &self.store
     }
 
     /// The servers, as they were published last.
-    #[must_use]
     pub fn servers(&self) -> &[Server] {
         &self.view.servers
     }
 
     /// Whether this server leads, and knows everything that was committed before its epoch.
-    #[must_use]
     pub const fn settled(&self) -> bool {
         self.status.leading && self.status.settled
     }
 
     /// Whether this server has caught up and knows a leader.
-    #[must_use]
     pub const fn serves(&self) -> bool {
         self.view.caught_up && self.view.leader.is_some()
     }
@@ -196,7 +190,6 @@ impl Replica {
         std::mem::replace(&mut self.nodes_changed, false)
     }
 
-    #[must_use]
     pub const fn deadline(&self) -> Instant {
         match self.notices.deadline() {
             Some(due) if due.0 < self.next_tick.0 => due,
@@ -292,7 +285,6 @@ impl Replica {
     }
 
     /// The log's time now; `None` unless this server leads and may propose.
-    #[must_use]
     pub fn log_time(&self, now: Instant) -> Option<u64> {
         let clock = self.clock.filter(|clock| clock.epoch == self.status.epoch && self.settled())?;
         Some(clock.now_ms(now))

@@ -214,7 +214,6 @@ impl Role {
     }
 
     /// What this server announces in gossip.
-    #[must_use]
     pub fn tags(&self) -> OwnServer {
         OwnServer {
             port: self.config.rpc.port(),
@@ -228,17 +227,14 @@ impl Role {
         }
     }
 
-    #[must_use]
     pub const fn cluster(&self) -> Option<Uuid> {
         self.cluster
     }
 
-    #[must_use]
     pub const fn replica(&self) -> Option<&Replica> {
         self.replica.as_ref()
     }
 
-    #[must_use]
     pub fn deadline(&self) -> Instant {
         match &self.replica {
             Some(replica) if replica.settled() => replica.deadline().min(self.next_pass),
@@ -360,7 +356,6 @@ impl Role {
     }
 
     /// Whether this server has caught up and knows a leader.
-    #[must_use]
     pub fn serves(&self) -> bool {
         self.replica.as_ref().is_some_and(Replica::serves)
     }

@@ -33,7 +33,6 @@ pub struct ServerTags {
 }
 
 /// The release of Consul that a member is compatible with; its `build` has a revision after it.
-#[must_use]
 pub fn version(member: &Member) -> &str {
     member.tags.get("build").map_or("", |build| build.split(':').next().unwrap_or_default())
 }
@@ -78,7 +77,6 @@ impl ClusterTags {
 
 impl Own<'_> {
     /// Writes the tags.
-    #[must_use]
     pub fn tags(&self) -> BTreeMap<String, String> {
         let mut tags = BTreeMap::from(
             [
@@ -126,7 +124,6 @@ impl Own<'_> {
 
 impl ServerTags {
     /// Reads a member's tags; `None` when it is no server, or its tags are not known yet.
-    #[must_use]
     pub fn of(member: &Member) -> Option<Self> {
         let tag = |key: &str| member.tags.get(key).map(String::as_str);
         if !member.is_server() {

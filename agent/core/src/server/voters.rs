@@ -46,7 +46,6 @@ pub struct Electorate {
 }
 
 /// Whether the living voters are a majority of all.
-#[must_use]
 pub const fn keeps_quorum(living: usize, voters: usize) -> bool {
     living * 2 > voters
 }
@@ -60,7 +59,6 @@ pub struct Progress<'a> {
 }
 
 impl Electorate {
-    #[must_use]
     pub const fn new(me: Uuid, reap_after: Duration) -> Self {
         Self {
             me,

@@ -11,13 +11,11 @@ pub struct Captured {
 
 impl Captured {
     /// The captured bytes as text; invalid UTF-8 is replaced.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.tail).into_owned()
     }
 
     /// Whether something was dropped.
-    #[must_use]
     pub fn cut(&self) -> bool {
         self.total > self.tail.len() as u64
     }
@@ -32,7 +30,6 @@ pub struct Tail {
 }
 
 impl Tail {
-    #[must_use]
     pub fn new(size_max: usize) -> Self {
         Self { kept: VecDeque::new(), size_max, total: 0 }
     }
@@ -45,14 +42,12 @@ impl Tail {
         self.kept.extend(fresh);
     }
 
-    #[must_use]
     pub fn finish(self) -> Captured {
         Captured { tail: self.kept.into(), total: self.total }
     }
 }
 
 /// The beginning of a TTL check's output, cut to `size_max` bytes and marked in Consul's words.
-#[must_use]
 pub fn head(text: &str, size_max: usize) -> String {
     if text.len() <= size_max {
         return text.to_owned();

@@ -124,7 +124,6 @@ impl Kind {
     }
 
     /// The word in `Type`.
-    #[must_use]
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Ttl(_) => "ttl",
@@ -164,13 +163,11 @@ impl Kind {
     }
 
     /// Whether the agent runs a program for this check, which its configuration must allow.
-    #[must_use]
     pub const fn is_script(&self) -> bool {
         matches!(self, Self::Script(_) | Self::Docker { .. })
     }
 
     /// How long one run may take if the definition does not say.
-    #[must_use]
     pub const fn default_timeout(&self) -> Duration {
         match self {
             Self::Script(_) | Self::Docker { .. } | Self::OsService(_) => Duration::from_secs(30),
@@ -179,7 +176,6 @@ impl Kind {
     }
 
     /// What one run does by itself; `None` for kinds that are not run, and for aliases.
-    #[must_use]
     pub fn probe(&self, timeout: Duration, output_max: usize) -> Option<Probe> {
         match self {
             Self::Http(check) => Some(check.probe(timeout, output_max)),
@@ -212,7 +208,6 @@ impl Kind {
     }
 
     /// What the outcome of a run means; `None` when it means nothing.
-    #[must_use]
     pub fn judge(&self, outcome: &Outcome, timeout: Duration) -> Option<Verdict> {
         match outcome {
             Outcome::Stopped | Outcome::Forbidden(_) => return None,

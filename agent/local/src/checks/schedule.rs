@@ -145,7 +145,6 @@ impl Checks {
 
     /// Names the checked certificate that expires first, if that is soon.
     #[doc(hidden)]
-    #[must_use]
     pub fn condition(&self) -> Option<Condition> {
         let (key, days) = self.expiring.iter().min_by_key(|(_, days)| **days)?;
         let id = &*self.runners.get(key)?.spec.id;
@@ -236,14 +235,12 @@ impl Checks {
     }
 
     /// Whether a check is run from time to time.
-    #[must_use]
     pub fn is_run(&self, key: &str) -> bool {
         let runs = |runner: &Runner| matches!(runner.phase, Phase::Due(_) | Phase::Running(_) | Phase::Blocked);
         self.runners.get(key).is_some_and(runs)
     }
 
     /// The check that this run is of.
-    #[must_use]
     pub fn key_of(&self, run: Run) -> Option<Arc<str>> {
         self.running.get(&run).map(|running| Arc::clone(&running.key))
     }
@@ -303,7 +300,6 @@ impl Checks {
     }
 
     /// When [`Checks::start_due`] or [`Checks::expire`] has something to do, if nothing else happens.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let due = self.next_lane().and_then(|lane| self.lane_due(lane)).map(|at| {
             // When the limit is reached, checks that are due wait for the next window.
@@ -314,7 +310,6 @@ impl Checks {
     }
 
     /// When a TTL check expires.
-    #[must_use]
     pub fn ttl_deadline(&self, key: &str) -> Option<Instant> {
         match self.runners.get(key)?.phase {
             Phase::Beating(at) => Some(at),

@@ -14,7 +14,6 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    #[must_use]
     pub const fn new(success_before_passing: u32, failures_before_warning: u32, failures_before_critical: u32) -> Self {
         Self {
             success_before_passing,

@@ -64,9 +64,6 @@ enum Content {
 }
 
 /// Reads a snapshot of Consul or of lictor, and checks all of it before returning it.
-///
-/// # Errors
-/// [`Error`].
 pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
     let (archive::Manifest { meta, source }, content) = archive::read(input, |state| {
         let mut head = Vec::new();

@@ -158,9 +158,6 @@ pub(super) struct KeyRecord {
 
 impl State {
     /// Reads all records.
-    ///
-    /// # Errors
-    /// [`StateError`].
     pub fn read(input: &mut dyn Read, target: Target<'_>) -> Result<Self, StateError> {
         let mut input = BufReader::new(input).take(RECORD_MAX);
         let header: Header =

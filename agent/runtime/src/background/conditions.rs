@@ -105,7 +105,6 @@ fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
 }
 
 /// The conditions of the agent that runs in this data directory, if they can be read.
-#[must_use]
 pub fn saved(data_dir: &Path) -> Vec<Condition> {
     let saved = std::fs::read(data_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice::<Saved>(&text).ok());
     let is_current = |saved: &Saved| saved.format == FORMAT && saved.start == datadir::last_start(data_dir);
@@ -113,7 +112,6 @@ pub fn saved(data_dir: &Path) -> Vec<Condition> {
 }
 
 /// The condition of the file system that holds the data directory.
-#[must_use]
 pub fn of_disk(data_dir: &Path) -> Option<Condition> {
     let stats = nix::sys::statvfs::statvfs(data_dir).ok()?;
     let bytes = |blocks| u128::from(blocks) * u128::from(stats.fragment_size());

@@ -93,7 +93,6 @@ fn is_complete(settings: &str) -> bool {
 }
 
 /// The settings that servers gave to this agent at an earlier start, if they can be read.
-#[must_use]
 pub fn saved_settings(config: &Resolved) -> Option<String> {
     let introduction = config.auto_config.introduction.as_ref()?;
     let saved = std::fs::read_to_string(config.data_dir.as_ref()?.join(FILE)).ok()?;

@@ -70,7 +70,6 @@ impl Handle {
         read(&Context { view: &view, local: &local, facts: &self.facts, now, unix_ms, speaker: &ANYONE })
     }
 
-    #[must_use]
     pub fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
@@ -201,7 +200,6 @@ impl Handle {
 }
 
 /// The time left until the deadline.
-#[must_use]
 pub fn time_until(deadline: Instant) -> Duration {
     deadline.since(clock::now())
 }

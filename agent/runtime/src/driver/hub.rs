@@ -63,9 +63,6 @@ impl Hub {
     }
 
     /// Waits until the read's index is passed, or until `deadline`.
-    ///
-    /// # Errors
-    /// [`Unheard`].
     pub async fn wait(&self, read: &Read, deadline: Instant) -> Result<Found, Unheard> {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let Some(waiter) = Waiter::of(read, id, clock::now()) else { return Err(Unheard::Full(Full)) };

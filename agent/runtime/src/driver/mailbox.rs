@@ -40,8 +40,6 @@ impl Mailbox {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// # Errors
-    /// [`Full`].
     pub fn push(&self, lane: Lane, event: Event) -> Result<(), Full> {
         let mut lanes = self.lock();
         let queue = &mut lanes.queues[lane as usize];

@@ -87,7 +87,6 @@ const VIEWS: [&str; 8] = ["services", "intentions", "nodes", "keys", "sessions",
 const SIZE_MAX: u64 = 16 << 20;
 
 /// What the page must know before it has a token, as attributes of its document. Only the node's name can hold a quote.
-#[must_use]
 pub fn about(config: &Resolved) -> String {
     let datacenter = &config.datacenter;
     let domain = config.dns_config.domain.trim_end_matches('.');

@@ -48,7 +48,6 @@ impl Pieces {
     }
 
     /// A body of what comes through this queue.
-    #[must_use]
     pub const fn fed(queue: Receiver<Piece>) -> Self {
         Self { first: None, queue, _seat: None }
     }

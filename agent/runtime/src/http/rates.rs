@@ -51,7 +51,6 @@ pub struct Over {
 }
 
 impl Rates {
-    #[must_use]
     pub fn new(limits: RateLimits, server: bool) -> Self {
         let (reads, writes, calls) = Default::default();
         Self { limits: ArcSwap::from_pointee(limits), server, reads, writes, calls }

@@ -68,7 +68,6 @@ pub struct Connections {
 }
 
 impl Connections {
-    #[must_use]
     pub fn new(max: usize) -> Self {
         Self { max: AtomicUsize::new(max), open: Mutex::default() }
     }

@@ -124,9 +124,6 @@ enum News {
 }
 
 /// Opens a stream.
-///
-/// # Errors
-/// [`Crowded`].
 pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<Events, Crowded> {
     let watches = subscription.watches.clone();
     let slot = dispatcher.streams.enter(dispatcher.rng().number(), subscription)?;

@@ -66,7 +66,6 @@ pub struct Rows {
 }
 
 impl Rows {
-    #[must_use]
     pub fn new(dispatcher: Arc<Dispatcher>, staleness: Arc<ArcSwap<Staleness>>) -> Self {
         Self { dispatcher, staleness }
     }

@@ -157,9 +157,6 @@ pub(crate) async fn dial_in(pool: Pool, to: SocketAddr, dial: u64, body: Bytes, 
 }
 
 /// Sends one request to a member's gossip port, and reads the response.
-///
-/// # Errors
-/// [`DialError`].
 pub async fn exchange(
     source: Option<IpAddr>,
     to: SocketAddr,

@@ -5,7 +5,6 @@ use nix::time::{ClockId, clock_gettime};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Now, on the clock that keeps running while the machine is suspended: a lease must expire even then.
-#[must_use]
 pub fn now() -> Instant {
     #[cfg(target_os = "linux")]
     let id = ClockId::CLOCK_BOOTTIME;
@@ -19,13 +18,11 @@ pub fn now() -> Instant {
 }
 
 /// The Unix time of `Instant(0)` in ms.
-#[must_use]
 pub fn unix_ms_at_zero() -> u64 {
     now().unix_ms_at_zero(unix_ms())
 }
 
 /// Milliseconds since 1970. Only for values that leave the process; no timeout depends on it.
-#[must_use]
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]
 pub fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

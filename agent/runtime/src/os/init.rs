@@ -7,7 +7,6 @@ use std::process::ExitCode;
 
 /// Returns the command's exit code if this process has served as its init, and `None` if it is to run the command
 /// itself. Must be called before any thread is started.
-#[must_use]
 pub fn run() -> Option<ExitCode> {
     #[cfg(target_os = "linux")]
     if std::process::id() == 1 {

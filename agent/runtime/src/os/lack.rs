@@ -7,7 +7,6 @@ use std::error::Error;
 use std::io;
 
 /// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
-#[must_use]
 pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
     let here = error.downcast_ref().and_then(io::Error::raw_os_error).and_then(|code| match Errno::from_raw(code) {
         Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
@@ -26,7 +25,6 @@ pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
 pub struct Seldom(Throttle<1>);
 
 impl Seldom {
-    #[must_use]
     pub const fn new() -> Self {
         Self(Throttle::new())
     }

@@ -38,7 +38,6 @@ pub struct OpenFiles {
 
 impl OpenFiles {
     /// Raises the soft limit to the hard one; `None` when it stays. Later calls return the same.
-    #[must_use]
     pub fn raise() -> Option<Self> {
         static ORIGINAL: OnceLock<Option<OpenFiles>> = OnceLock::new();
         *ORIGINAL.get_or_init(Self::raise_once)
@@ -87,7 +86,6 @@ pub fn supervised(original: Option<OpenFiles>, program: &str, arguments: &[Strin
 }
 
 /// Whether systemd has passed listening sockets to this process (`sd_listen_fds`).
-#[must_use]
 pub fn has_sockets_from_systemd(process: u32) -> bool {
     std::env::var("LISTEN_PID").is_ok_and(|pid| pid.parse() == Ok(process))
 }
@@ -98,7 +96,6 @@ pub struct Refusal(PipeReader);
 
 impl Refusal {
     /// The error, if there was one.
-    #[must_use]
     pub fn read(mut self) -> Option<io::Error> {
         let mut code = [0; 4];
         self.0.read_exact(&mut code).ok()?;
@@ -108,7 +105,6 @@ impl Refusal {
 
 /// Execs another program if this process was started for that; otherwise does nothing. Must be called before anything
 /// else.
-#[must_use]
 pub fn become_another() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     match arguments.next()?.to_str()? {
@@ -171,7 +167,6 @@ fn become_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> 
 
 /// Whether a client's connection uses a file descriptor reserved for the agent; it must then be closed. The system
 /// gives the lowest free number, so the number tells how many files are open.
-#[must_use]
 pub fn is_reserved(connection: &impl AsRawFd) -> bool {
     static TOLD: Seldom = Seldom::new();
     let Ok(limit) = Resource::NOFILE.get_soft() else { return false };

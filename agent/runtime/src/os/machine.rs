@@ -18,7 +18,6 @@ pub struct OwnMemory {
 }
 
 /// `None` where the system does not provide it.
-#[must_use]
 pub fn own_memory() -> Option<OwnMemory> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let sizes = kilobytes(&status);
@@ -26,7 +25,6 @@ pub fn own_memory() -> Option<OwnMemory> {
 }
 
 /// The answer of `agent/host`.
-#[must_use]
 pub fn host() -> Value {
     let mut errors = Vec::new();
     let mut part = |name: &str, found: Result<Value, String>| {

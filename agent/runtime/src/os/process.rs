@@ -14,7 +14,6 @@ pub fn hide_manager(command: &mut Command) {
 }
 
 /// `None` once the child has been waited for.
-#[must_use]
 pub fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw)
 }

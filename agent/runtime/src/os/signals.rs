@@ -6,7 +6,6 @@ use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
 /// Whether this process ignores a signal. Always false without Linux's `/proc`.
-#[must_use]
 pub fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());

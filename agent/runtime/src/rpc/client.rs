@@ -123,7 +123,6 @@ pub struct Client {
 }
 
 impl Client {
-    #[must_use]
     pub fn new(hello: Hello, tls: Arc<Tls>) -> Self {
         Self {
             hello: Mutex::new(hello),
@@ -164,7 +163,6 @@ impl Client {
     }
 
     /// How this agent introduces itself.
-    #[must_use]
     pub fn hello(&self) -> Hello {
         self.hello.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -175,7 +173,6 @@ impl Client {
     }
 
     /// The engine of this server.
-    #[must_use]
     pub fn engine(&self) -> Option<EngineId> {
         self.from.get().copied()
     }
@@ -228,18 +225,12 @@ impl Client {
     }
 
     /// Asks for a certificate, which an agent may do before it has one.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
         let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
         asked_early(&mut sender, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT).await
     }
 
     /// Asks for the settings that an agent lacks.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn settings(&self, to: SocketAddr, asked: &AskedSettings) -> Result<String, Failed> {
         self.settings_for(to, asked, None).await
     }
@@ -419,9 +410,6 @@ impl Client {
     }
 
     /// Forwards a call.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn call(&self, to: SocketAddr, forwarded: &Forwarded, blocking: bool) -> Result<Answered, Failed> {
         let class = if blocking { Class::Waiting } else { Class::Short };
         let timeout = Duration::from_millis(forwarded.budget_ms);
@@ -434,9 +422,6 @@ impl Client {
     }
 
     /// Forwards a command.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn submit(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let timeout = Duration::from_millis(submission.budget_ms);
         let with_token = || rpc::encode(&(submission, &submission.token));
@@ -446,18 +431,12 @@ impl Client {
     }
 
     /// Asks who has this token.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn identify(&self, to: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
         let answer = self.ask(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
         rpc::decode(&answer).or(Err(Failed::Lost))
     }
 
     /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
-    ///
-    /// # Errors
-    /// [`Failed`].
     pub async fn save(
         &self,
         to: SocketAddr,

@@ -23,9 +23,6 @@ pub enum BadBody {
 }
 
 /// Reads a whole body of at most `max` bytes.
-///
-/// # Errors
-/// [`BadBody`].
 pub async fn whole<B>(body: B, max: usize) -> Result<Bytes, BadBody>
 where
     B: Body<Data = Bytes>,
@@ -112,7 +109,6 @@ where
 }
 
 /// Prefixes the payload with its length.
-#[must_use]
 pub fn frame(payload: &[u8]) -> Bytes {
     let mut framed = BytesMut::with_capacity(4 + payload.len());
     framed.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes());

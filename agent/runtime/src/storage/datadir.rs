@@ -69,7 +69,6 @@ pub(crate) fn last_start(path: &Path) -> Option<u64> {
 }
 
 /// Whether an agent runs in this data directory.
-#[must_use]
 pub fn is_in_use(path: &Path) -> bool {
     File::open(path.join(LOCK)).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
@@ -86,9 +85,6 @@ pub struct DataDir {
 
 impl DataDir {
     /// Creates the directory if necessary, and locks it.
-    ///
-    /// # Errors
-    /// [`DataDirError`].
     pub fn open(path: &Path, node_id: Option<Uuid>) -> Result<Self, DataDirError> {
         let io = |what: &'static str, path: &Path| {
             let path = path.to_owned();
@@ -115,23 +111,19 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock, node_id, starts })
     }
 
-    #[must_use]
     pub fn log_store(&self) -> PathBuf {
         self.path.join(LOG_STORE)
     }
 
-    #[must_use]
     pub fn records(&self) -> PathBuf {
         self.path.join("local.redb")
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Gossip addresses of members that were alive last. If the file is damaged, only these addresses are lost.
-    #[must_use]
     pub fn peers(&self) -> Vec<SocketAddr> {
         super::peers::addresses(&self.path)
     }
@@ -212,9 +204,6 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 
 /// As [`replace`], through the temporary file `fresh` in the same directory, which must exist and is not synced.
 /// Only its owner may read the file.
-///
-/// # Errors
-/// The system's error.
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
     // A leftover may be a link, or readable by others.
     let _ = fs::remove_file(fresh);

@@ -54,9 +54,6 @@ pub struct Records {
 
 impl Records {
     /// Opens the file, or creates it, and reads all records.
-    ///
-    /// # Errors
-    /// [`Unreadable`].
     pub fn open(path: PathBuf) -> Result<(Self, Found), Unreadable> {
         let copied = read_copy(&path);
         if path.exists() && !has_content(&path) && copied != Some(0) {

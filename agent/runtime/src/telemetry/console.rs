@@ -20,7 +20,6 @@ pub fn use_json() {
 }
 
 /// Whether [`use_json`] was called.
-#[must_use]
 pub fn is_json() -> bool {
     JSON.load(Ordering::Relaxed)
 }

@@ -27,7 +27,6 @@ pub struct Figures {
 }
 
 impl Figures {
-    #[must_use]
     pub fn follow(handle: Arc<Handle>) -> Self {
         let mut beat = tokio::time::interval(GLANCE);
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -87,7 +87,6 @@ impl Listener {
 }
 
 impl Monitor {
-    #[must_use]
     pub fn new(tune: Tune) -> Arc<Self> {
         Arc::new(Self { listeners: Mutex::default(), tune })
     }
@@ -97,9 +96,6 @@ impl Monitor {
     }
 
     /// Streams the lines of this level and above, from now on.
-    ///
-    /// # Errors
-    /// [`Crowded`].
     pub fn listen(self: &Arc<Self>, level: LogLevel, json: bool) -> Result<Lines, Crowded> {
         let listener = Arc::new(Listener { level, json, queue: Mutex::default() });
         let mut listeners = self.lock();

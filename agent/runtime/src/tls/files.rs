@@ -154,9 +154,6 @@ fn authorities(face: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError>
 }
 
 /// A certificate chain and its key, from their files.
-///
-/// # Errors
-/// [`TlsError`].
 pub fn identity(files: &(PathBuf, PathBuf)) -> Result<Arc<CertifiedKey>, TlsError> {
     own(files).map(|own| own.key)
 }

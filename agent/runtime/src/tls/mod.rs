@@ -65,9 +65,6 @@ impl std::fmt::Debug for Tls {
 
 impl Tls {
     /// Reads all files. A certificate that is not valid now is only warned of: the clock may not be set yet.
-    ///
-    /// # Errors
-    /// [`TlsError`].
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
         let parts = Parts::read(config)?;
         let now = clock::unix_ms() / 1000;
@@ -144,14 +141,12 @@ impl Tls {
     }
 
     /// In how many seconds the first of the agent's certificates expires.
-    #[must_use]
     pub fn expires_in(&self) -> Option<u64> {
         self.faces.load().ends.map(|ends| ends.saturating_sub(clock::unix_ms() / 1000))
     }
 
     /// The certificates that are not valid now, or soon will not be.
     #[doc(hidden)]
-    #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
         let parts = self.parts();
         let now = clock::unix_ms() / 1000;
@@ -166,7 +161,6 @@ impl Tls {
     }
 
     /// The authorities that the agent trusts, and the certificate that it shows to servers.
-    #[must_use]
     pub fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
         self.parts().as_client()
     }
@@ -176,7 +170,6 @@ impl Tls {
     }
 
     /// How long the certificate that servers gave is still valid.
-    #[must_use]
     pub fn given_for(&self) -> Duration {
         let ends = self.parts().given.as_ref().map_or(0, |given| given.not_after);
         Duration::from_secs(ends.saturating_sub(clock::unix_ms() / 1000))
@@ -337,7 +330,6 @@ pub(crate) fn check(config: &TlsConfig) -> Result<(), TlsError> {
 }
 
 /// What is wrong with the content of the configured files. Files that this machine lacks are no problem.
-#[must_use]
 pub fn problems(config: &TlsConfig) -> Vec<TlsError> {
     match Parts::read(config) {
         Ok(parts) => parts.defects(clock::unix_ms() / 1000),

@@ -86,7 +86,6 @@ impl Bug {
     ];
 
     /// The name used in the command that replays a run.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::VoteNotPersisted => "vote-not-persisted",
@@ -108,7 +107,6 @@ impl Bug {
         }
     }
 
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|bug| bug.name() == name)
     }

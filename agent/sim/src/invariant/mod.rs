@@ -71,13 +71,11 @@ fn unless_restored(storm: &Storm, check: fn(&Storm) -> Result<(), String>) -> Re
 }
 
 /// Every violated invariant with its description.
-#[must_use]
 pub fn broken(storm: &Storm) -> Vec<(&'static str, String)> {
     INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(storm).err()?))).collect()
 }
 
 /// Whether the state that the calm must reach is reached.
-#[must_use]
 pub(super) fn settled(storm: &Storm) -> bool {
     membership::check(storm).is_ok() && catalog::check(storm).is_ok() && state_machine::ends_equal(storm).is_ok()
 }

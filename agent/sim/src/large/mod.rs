@@ -45,7 +45,6 @@ impl Scenario {
     pub const ALL: [Self; 5] =
         [Self::JoinWave, Self::Steady, Self::RollingRestart, Self::MassFailure, Self::ServerDeath];
 
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::JoinWave => "join wave",

@@ -205,7 +205,6 @@ impl ProxyDefaults {
     pub const NAME: &str = "global";
 
     /// The protocol of services that name none; empty if it is not set.
-    #[must_use]
     pub fn protocol(&self) -> &str {
         let setting = self.config.iter().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));
         setting.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default()

@@ -110,7 +110,6 @@ document! {
 
 impl IngressService {
     /// The host names that lead to it.
-    #[must_use]
     pub fn hosts(&self) -> &[String] {
         self.hosts.as_deref().unwrap_or_default()
     }
@@ -123,7 +122,6 @@ impl IngressGateway {
     }
 
     /// The `Hosts` of all listeners, without ports. `None` if no listener shows the gateway's own certificate.
-    #[must_use]
     pub fn certificate_hosts(&self) -> Option<BTreeSet<String>> {
         let mut settings = self.listeners.iter().flat_map(|listener| &listener.tls).chain([&self.tls]);
         let hosts =

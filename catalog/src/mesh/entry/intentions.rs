@@ -73,7 +73,6 @@ document! {
 
 impl ServiceIntentions {
     /// Whether any source has rules for single requests.
-    #[must_use]
     pub fn has_permissions(&self) -> bool {
         self.sources.iter().any(|source| !source.permissions.is_empty())
     }

@@ -49,7 +49,6 @@ macro_rules! kinds {
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
             /// Its name in the API.
-            #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$kind => $word,)*
@@ -65,7 +64,6 @@ macro_rules! kinds {
 
         impl ConfigEntry {
             /// Its kind.
-            #[must_use]
             pub const fn kind(&self) -> Kind {
                 match self {
                     $(Self::$kind(_) => Kind::$kind,)*
@@ -73,7 +71,6 @@ macro_rules! kinds {
             }
 
             /// Unique within its kind, regardless of case.
-            #[must_use]
             pub fn name(&self) -> &str {
                 match self {
                     $(Self::$kind(entry) => &entry.name,)*
@@ -138,7 +135,6 @@ impl Kind {
     }
 
     /// The permission for this access to the entry with this name; `None` if none is needed.
-    #[must_use]
     pub const fn resource(self, access: Access, name: &str) -> Option<(Resource, &str)> {
         let reading = matches!(access, Access::Read);
         match self {
@@ -203,9 +199,6 @@ pub enum DecodeError {
 
 impl ConfigEntry {
     /// Decodes an entry in any spelling, and fills in defaults.
-    ///
-    /// # Errors
-    /// [`DecodeError`].
     pub fn decode(value: &Value) -> Result<Self, DecodeError> {
         let (entry, unknown) = Self::decode_known(value)?;
         let problems: Vec<_> = unknown.iter().filter_map(key_problem).collect();
@@ -214,9 +207,6 @@ impl ConfigEntry {
     }
 
     /// As [`Self::decode`], but returns unknown keys instead of refusing them.
-    ///
-    /// # Errors
-    /// [`DecodeError`].
     pub fn decode_known(value: &Value) -> Result<(Self, Vec<UnknownKey<'_>>), DecodeError> {
         let object = value
             .as_object()
@@ -230,7 +220,6 @@ impl ConfigEntry {
     }
 
     /// The JSON object, as the API shows it apart from the indexes.
-    #[must_use]
     pub fn to_json(&self) -> String {
         let stored = self.stored_json();
         additions::restore(self.kind(), self.meta(), &stored).unwrap_or(stored)
@@ -259,9 +248,6 @@ impl ConfigEntry {
     }
 
     /// Checks the rules that need no other entry. The filters of subsets are left to the API, which parses them.
-    ///
-    /// # Errors
-    /// [`Invalid`].
     pub fn validate(&self) -> Result<(), Invalid> {
         ensure!(!self.name().is_empty(), "Name is required");
         Invalid::unless_empty(&meta_problems(&additions::validate(self.kind(), self.meta())?))?;
@@ -301,7 +287,6 @@ impl ConfigEntry {
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.
-    #[must_use]
     pub fn destinations(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> = match self {
             Self::ServiceRouter(entry) => entry.destinations().collect(),

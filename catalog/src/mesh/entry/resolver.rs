@@ -194,7 +194,6 @@ impl LocalityPriority {
 
 impl LoadBalancer {
     /// Whether equal requests go to the same instance.
-    #[must_use]
     pub fn is_hash_based(&self) -> bool {
         matches!(&*self.policy, "maglev" | "ring_hash")
     }

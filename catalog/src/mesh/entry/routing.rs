@@ -134,7 +134,6 @@ impl ServiceRouter {
 
 impl Route {
     /// Its conditions; `None` if it matches every request.
-    #[must_use]
     pub fn http(&self) -> Option<&HttpMatch> {
         self.matcher.as_ref()?.http.as_ref()
     }

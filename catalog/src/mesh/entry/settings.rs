@@ -104,7 +104,6 @@ impl MeshSettings {
     pub const NAME: &str = "mesh";
 
     /// The settings for incoming requests, if there are any.
-    #[must_use]
     pub fn request_normalization(&self) -> Option<&RequestNormalization> {
         self.http.as_ref()?.incoming.as_ref()?.request_normalization.as_ref()
     }

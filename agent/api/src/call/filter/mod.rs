@@ -31,7 +31,6 @@ pub struct BadFilter(Fault);
 
 impl BadFilter {
     /// What is wrong, by itself.
-    #[must_use]
     pub fn cause(&self) -> String {
         self.0.to_string()
     }
@@ -138,7 +137,6 @@ impl Filter {
     }
 
     /// Whether the filter keeps a row, given as it would be sent.
-    #[must_use]
     pub fn keeps<T: Serialize>(&self, row: &T) -> bool {
         // Rows are our own types, whose keys are strings: they always serialise to JSON.
         serde_json::to_value(row).is_ok_and(|row| self.root.holds(&row))

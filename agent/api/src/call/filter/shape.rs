@@ -33,7 +33,6 @@ pub enum Unknown {
 
 impl Shape {
     /// The name of the shape, for error texts.
-    #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Text => "a text",

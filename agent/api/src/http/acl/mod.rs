@@ -36,7 +36,6 @@ pub(super) const NEVER: &str = "0001-01-01T00:00:00Z";
 const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
 
 /// The refusal of a client that lacks a right.
-#[must_use]
 pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply {
     let terse = matches!(permission, Permission::ReadTersely(_))
         || right.resource == Resource::Event
@@ -46,7 +45,6 @@ pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply
 }
 
 /// The refusal of a client whose token is not valid.
-#[must_use]
 pub fn stranger(why: Stranger, permission: Permission) -> Reply {
     let status = match (why, permission) {
         (_, Permission::Own) => return Reply::text(403, UNKNOWN_TOKEN),

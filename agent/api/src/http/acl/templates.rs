@@ -11,7 +11,6 @@ use lictor_catalog::model::{AclPolicy, Grants, TemplatedPolicy};
 use std::collections::BTreeMap;
 
 /// The template with this name.
-#[must_use]
 pub fn named(name: &str) -> Option<PolicyTemplate> {
     PolicyTemplate::ALL.into_iter().find(|template| template.name() == name)
 }

@@ -136,7 +136,6 @@ fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclR
 }
 
 /// The row of a token that was written with these texts. Only those that would be shown differently are stored.
-#[must_use]
 pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
     /// RFC 3339 allows any number of digits; Go writes at most 35 bytes.
     const TEXT_MAX: usize = 64;

@@ -14,7 +14,6 @@ fn section<const N: usize>(pairs: [(&'static str, String); N]) -> BTreeMap<&'sta
     pairs.into()
 }
 
-#[must_use]
 pub fn stats(context: &Context<'_>) -> Stats {
     stats_with(context, &WanStatus::default())
 }

@@ -65,31 +65,26 @@ fn generator(contract: Contract) -> SchemaGenerator {
 }
 
 /// JSON with the schema of this type.
-#[must_use]
 pub const fn json<T: JsonSchema>() -> Content {
     Content::Json(SchemaGenerator::subschema_for::<T>)
 }
 
 /// An answer with this type.
-#[must_use]
 pub const fn one<T: JsonSchema>() -> &'static [Content] {
     const { &[json::<T>()] }
 }
 
 /// An answer with a list of this type.
-#[must_use]
 pub const fn list<T: JsonSchema>() -> &'static [Content] {
     one::<Vec<T>>()
 }
 
 /// An error with a plain text.
-#[must_use]
 pub const fn words(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: &[TEXT] }
 }
 
 /// An error with this type as its body.
-#[must_use]
 pub const fn shape<T: JsonSchema>(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: one::<T>() }
 }

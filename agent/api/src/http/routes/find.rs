@@ -29,7 +29,6 @@ pub enum Found<'c> {
 }
 
 /// Finds the most specific route for a call, or the answer that Consul gives instead.
-#[must_use]
 pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     let path = call.path.as_str();
     let Some(decoded) = decode(path) else {
@@ -77,7 +76,6 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
 }
 
 /// What to do with a call: finds its route and asks the handler.
-#[must_use]
 pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
     match find(context.facts, call) {
         Found::Answer(reply) => Plan::Answer(reply),
@@ -117,7 +115,6 @@ fn may_write(facts: &Facts, call: &Call) -> bool {
 }
 
 /// The kind of body that a call may have, known before the body is read.
-#[must_use]
 pub fn body(method: Method, path: &str) -> Body {
     best(path)
         .and_then(|(pattern, _)| candidates(path).find(|route| route.pattern == pattern && route.method == method))

@@ -90,7 +90,6 @@ pub struct Feed {
 
 impl Feed {
     /// A new stream. `stream` must not be guessable.
-    #[must_use]
     pub fn new(stream: u64, subscription: Subscription) -> Self {
         let reason = if subscription.last.is_some() { Reason::Unknown } else { Reason::Start };
         let told = |watch| Told { watch, begun: Err(reason), rows: BTreeMap::new() };
@@ -98,7 +97,6 @@ impl Feed {
         Self { stream, watches, last: 0, gone: VecDeque::new(), forgotten: 0, hasher: RandomState::new() }
     }
 
-    #[must_use]
     pub const fn stream(&self) -> u64 {
         self.stream
     }
@@ -110,12 +108,10 @@ impl Feed {
     }
 
     /// Number of rows that are remembered.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.watches.iter().map(|told| told.rows.len()).sum()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -408,7 +408,6 @@ impl From<PolicyTemplate> for WireTemplate {
 }
 
 /// A row by itself.
-#[must_use]
 pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
     match &linked.row {
         AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW),

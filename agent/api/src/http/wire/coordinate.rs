@@ -38,7 +38,6 @@ pub struct WirePlace<'a> {
 
 impl<'a> WirePlace<'a> {
     /// A coordinate with a given name instead of the node's.
-    #[must_use]
     pub fn named(node: &'a str, coordinate: &'a Coordinate) -> Self {
         Self { node, segment: "", coord: coordinate.into() }
     }

@@ -42,13 +42,11 @@ impl<'a> From<&'a UserEvent> for WireEvent<'a> {
 }
 
 /// The answer to a request to fire an event: like Consul's, it does not contain the event's time.
-#[must_use]
 pub fn fired(event: &UserEvent, pretty: bool) -> Vec<u8> {
     go::to_vec(&WireEvent { time: 0, ..WireEvent::from(event) }, pretty, 256)
 }
 
 /// A list of events.
-#[must_use]
 pub fn events(events: &[&UserEvent], encoding: &Encoding) -> Encoded {
     let rows = Each(events.iter().map(|event| WireEvent::from(*event)));
     Encoded::json(go::to_vec(&rows, encoding.pretty, events.len() * 256 + 2))

@@ -59,7 +59,6 @@ impl<'a> Aggregate<'a> {
 }
 
 impl<'a> Metrics<'a> {
-    #[must_use]
     pub fn of(report: &'a Report, telemetry: &Telemetry) -> Self {
         let aggregates = |rows: &'a [Row<Sample>]| {
             let mut shown: Vec<_> = rows.iter().filter_map(|row| Aggregate::of(row, telemetry)).collect();
@@ -82,7 +81,6 @@ impl<'a> Metrics<'a> {
 
 /// Metrics since the start in Prometheus' text format (exposition format 0.0.4). A sample is a summary without
 /// quantiles.
-#[must_use]
 pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
     // By name, because all rows of a metric must follow its TYPE line.
     let mut metrics: BTreeMap<String, (&str, Vec<String>)> = BTreeMap::new();
@@ -124,7 +122,6 @@ fn buckets(name: &str, histogram: &Histogram) -> Vec<String> {
 }
 
 /// The last interval as lines of text, in the form in which go-metrics writes it on a signal.
-#[must_use]
 pub fn dump(report: &Report, telemetry: &Telemetry) -> String {
     let metrics = Metrics::of(report, telemetry);
     let time = &metrics.timestamp;

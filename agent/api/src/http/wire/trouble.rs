@@ -75,7 +75,6 @@ impl WireTrouble {
     pub const END_MAINTENANCE: &str = "On each instance's agent, run `lictor maint -disable -service=ID`, or for a whole node `lictor maint -disable`.";
 
     /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
-    #[must_use]
     pub fn of_agent(node: &str, condition: &Condition) -> Self {
         let Condition { name, status, detail } = condition;
         let kind = condition.kind();
@@ -92,7 +91,6 @@ impl WireTrouble {
     }
 
     /// Says that the list may be incomplete.
-    #[must_use]
     pub fn of_visibility(condition: &str, title: &str, output: String, remedy: &str) -> Self {
         Self {
             status: Status::Warning.as_str().to_owned(),
@@ -105,7 +103,6 @@ impl WireTrouble {
         }
     }
 
-    #[must_use]
     pub fn is_critical(&self) -> bool {
         self.status == Status::Critical.as_str()
     }

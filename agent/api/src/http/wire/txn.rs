@@ -56,7 +56,6 @@ const fn nothing(key: &str) -> KvEntry<'_> {
 }
 
 /// The answer to a transaction: 200 with rows, or 409 with all failures.
-#[must_use]
 pub fn transaction(result: &TxnResult, pretty: bool, datacenter: &str) -> Encoded {
     match result {
         Ok(rows) => {
@@ -71,7 +70,6 @@ pub fn transaction(result: &TxnResult, pretty: bool, datacenter: &str) -> Encode
 }
 
 /// The operations that failed, and why.
-#[must_use]
 pub fn transaction_failed(failures: impl IntoIterator<Item = (usize, String)>, pretty: bool) -> Encoded {
     let failures = failures.into_iter().map(|(op_index, what)| WireFailure { op_index, what }).collect();
     let body = go::to_vec(&WireTxn { results: None, errors: Some(failures) }, pretty, 512);

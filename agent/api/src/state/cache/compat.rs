@@ -18,7 +18,6 @@ impl super::ClientCache {
 
 impl Entries {
     /// The time since any view was last confirmed; zero before the first.
-    #[must_use]
     pub fn age(&self, now: Instant) -> Duration {
         let confirmed = self.position.confirmed;
         if confirmed == Confirmation::default() { Duration::ZERO } else { confirmed.age(now) }

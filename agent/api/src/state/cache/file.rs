@@ -60,7 +60,6 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    #[must_use]
     pub fn encode(self) -> Vec<u8> {
         let content: Content = (self.header, encode_stores(self.views));
         let content = rpc::encode(&(content, encode_stores(self.remote)));

@@ -108,7 +108,6 @@ pub(crate) fn row_count(store: &Store) -> usize {
 
 /// Reading.
 impl Entries {
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.wanted == 0
     }

@@ -42,7 +42,6 @@ impl Role {
 
     /// The reason to stop when a living server belongs to a later generation of this cluster: this server was given up.
     /// A cluster that still has its leader goes on all the same: then the recovery was the mistake.
-    #[must_use]
     pub fn given_up(&self, now: Instant) -> Option<String> {
         let ours = self.cluster?;
         if self.followed.is_some_and(|followed| now.since(followed) < LEADERLESS) {

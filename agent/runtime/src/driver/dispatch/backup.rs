@@ -104,9 +104,6 @@ impl Dispatcher {
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
-    ///
-    /// # Errors
-    /// [`Unserved`].
     pub async fn save_forwarded(&self, asked: AskedToSave, token: &str) -> Result<Archived, Unserved> {
         let AskedToSave { consistency, hops, budget_ms } = asked;
         let seat = self.seat().ok_or(Unserved::Busy)?;
