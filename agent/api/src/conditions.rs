@@ -2,13 +2,14 @@
 //!
 //! Each [`Source`] replaces its own findings. A finding becomes active once it has lasted for the delay of its kind.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_core::conditions::CONDITION_TAG;
 use lictor_gossip::Member;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 const LOG: &str = "lictor_agent::runtime";
@@ -119,10 +120,6 @@ impl Conditions {
         }
         *logged = active;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// How long a finding must last. These also occur briefly during a start or an election, or near a threshold.

@@ -17,5 +17,6 @@ pub mod nearest;
 pub mod origin;
 pub mod redact;
 pub mod rng;
+pub mod sync;
 pub mod time;
 pub mod version;

@@ -42,6 +42,7 @@ use lictor_api::tasks::{
     Task, join, mesh, monitor, protection, refresh, registration, replication, secondaries, verdicts, wan,
 };
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
@@ -63,8 +64,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, channel, unbounded_channel};
@@ -96,7 +97,7 @@ pub struct Running {
 impl Running {
     /// Forgets the members that the next start would join.
     pub fn forget_peers(&self) {
-        *self.handle.has_forgotten_peers.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *lock(&self.handle.has_forgotten_peers) = true;
         if let Some(dir) = &self.data_dir
             && let Err(error) = DataDir::keep_peers(dir.path(), &[])
         {

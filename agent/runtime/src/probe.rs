@@ -27,6 +27,7 @@ use crate::os::lack::{self, Seldom};
 use crate::os::limits::OpenFiles;
 use crate::os::{clock, task};
 use lictor_base::cause::cause;
+use lictor_base::sync::lock;
 use lictor_base::time::format_duration;
 use lictor_config::MonitorConfig;
 use lictor_local::checks::monitored::Unsupported;
@@ -36,7 +37,7 @@ use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -88,11 +89,11 @@ impl Prober {
     /// many run at once.
     pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
         let (stop, stopped) = oneshot::channel();
-        self.0.running.lock().unwrap_or_else(PoisonError::into_inner).insert(run, stop);
+        lock(&self.0.running).insert(run, stop);
         let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
         task::spawn(async move {
             let outcome = under_way.shared.run(probe, None, stopped).await;
-            if under_way.shared.running.lock().unwrap_or_else(PoisonError::into_inner).len() > 1 {
+            if lock(&under_way.shared.running).len() > 1 {
                 tokio::time::sleep(clock::now().until_tick(OUTCOME_TICK)).await;
             }
             under_way.pass_on(outcome);
@@ -110,7 +111,7 @@ impl Prober {
 
     /// Cancels a run. Its outcome still arrives, soon.
     pub fn stop(&self, run: Run) {
-        if let Some(stop) = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&run) {
+        if let Some(stop) = lock(&self.0.running).remove(&run) {
             let _already_over = stop.send(());
         }
     }
@@ -127,7 +128,7 @@ struct UnderWay<F: FnOnce(Run, Outcome)> {
 impl<F: FnOnce(Run, Outcome)> UnderWay<F> {
     fn pass_on(&mut self, outcome: Outcome) {
         let Some(done) = self.done.take() else { return };
-        self.shared.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.run);
+        lock(&self.shared.running).remove(&self.run);
         if let Outcome::Lacking(what) = &outcome
             && self.shared.told.lets()
         {

@@ -7,6 +7,7 @@ use crate::proxy::Proxy;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
 use http::Method;
+use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
@@ -14,7 +15,6 @@ use lictor_runtime::os::clock;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// With the agent's jitter, this stays within a request's timeout.
@@ -80,7 +80,7 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 /// are answered by the leader, so that an older list never replaces a newer one.
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
     let spec = &upstream.spec;
-    let catalog = || upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner);
+    let catalog = || lock(&upstream.catalog);
     let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
@@ -146,7 +146,7 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
             }
             Err(error) => {
                 // The agent may return with other settings, such as `translate_wan_addrs`.
-                *upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
+                *lock(&upstream.catalog) = Default::default();
                 upstream.lookup_failed(&error);
                 retry.failed(error);
             }

@@ -7,11 +7,12 @@ use crate::options::UpstreamOptions;
 use crate::proxy::{Awaited, Endpoint, Peer};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::lack::Seldom;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -102,7 +103,7 @@ impl Upstream {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn index(&self) -> u64 {

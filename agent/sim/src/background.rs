@@ -1,6 +1,6 @@
 //! Starts the background tasks of a process, as `runtime/src/assemble.rs` does.
 
-use super::host::{Desk, lock};
+use super::host::Desk;
 use super::task::{End, Origin};
 use super::tls;
 use super::world::{SECOND, World};
@@ -15,6 +15,7 @@ use lictor_api::tasks::{
     Task, acl, ca, conditions, dependencies, enrol, monitor, protection, refresh, registration, replication,
     secondaries, subscription, verdicts, wan,
 };
+use lictor_base::sync::lock;
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
 use std::convert::Infallible;

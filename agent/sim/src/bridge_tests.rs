@@ -1,6 +1,5 @@
 //! A move over the bridge. A second simulated cluster stands in for Consul, behind a link that delays and loses requests.
 
-use crate::host::lock;
 use crate::{Kind, MS, SECOND, Setup, World};
 use futures_util::future::{BoxFuture, poll_fn};
 use lictor_api::call::Method::{self, Get, Put};
@@ -8,6 +7,7 @@ use lictor_api::call::{Call, Reply};
 use lictor_api::http::bridge::Connection;
 use lictor_api::state::bridge::{SendError, Transport};
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_catalog::Store;
 use lictor_consensus::Algorithm;
 use serde_json::{Value, json};

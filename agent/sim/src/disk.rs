@@ -6,11 +6,12 @@ mod store_tests;
 
 use file::{File, SECTOR};
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_consensus::store::{Directory, SegmentOptions};
 use redb::StorageBackend;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Small, so that short runs fill and remove many segments.
 const SEGMENT_BYTES: u64 = 8 << 10;
@@ -79,7 +80,7 @@ pub struct Mounted {
 
 impl ByteDisk {
     fn image(&self) -> MutexGuard<'_, Image> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub fn mount(&self) -> Mounted {

@@ -1,7 +1,7 @@
 //! Several production datacenters in one world. The first is the primary.
 
 use super::dns;
-use super::host::{Desk, lock};
+use super::host::Desk;
 use super::node::{Node, WAN_PORT};
 use super::production::Token;
 use super::task::{End, Origin};
@@ -10,6 +10,7 @@ use lictor_api::call::{Call, Method};
 use lictor_api::port::restore;
 use lictor_api::tasks::join;
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_catalog::model::Secret;

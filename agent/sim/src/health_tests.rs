@@ -1,12 +1,12 @@
 //! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300 seeds.
 
-use crate::host::lock;
 use crate::net::Endpoint;
 use crate::network_tests::each_seed;
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_catalog::{Status, Store, query};
 use lictor_config::MonitorConfig;
 use lictor_consensus::Algorithm;

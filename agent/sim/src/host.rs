@@ -19,6 +19,7 @@ use lictor_api::state::State;
 use lictor_api::state::cache::CachedRows;
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index, Scope, Store};
 use lictor_config::facts::Facts;
@@ -31,7 +32,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
@@ -202,10 +203,6 @@ impl Desk {
         }
         response
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ClusterMember for Desk {

@@ -1,12 +1,13 @@
 //! Blocking queries, caches and certificates in a production cluster, in situations that random faults rarely reach.
 
-use crate::host::{Desk, lock};
+use crate::host::Desk;
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World, call, dns};
 use lictor_api::cache::dns::DnsLookup;
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::host::Host as _;
 use lictor_api::{dispatch, port};
+use lictor_base::sync::lock;
 use lictor_catalog::Scope;
 use lictor_consensus::Algorithm;
 use lictor_gossip::MemberStatus;

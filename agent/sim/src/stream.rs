@@ -1,12 +1,13 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP is.
 
-use super::host::{Desk, decoded, lock};
+use super::host::{Desk, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
 use super::world::{Happening, World};
 use bytes::Bytes;
 use lictor_api::rpc::views::{self, Duplex, Update};
 use lictor_api::rpc::{self, Failed};
 use lictor_api::tasks::subscription::Subscriber;
+use lictor_base::sync::lock;
 use lictor_catalog::Store;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};

@@ -3,7 +3,7 @@
 use super::bug;
 use super::call::Message;
 use super::discovery::ProbeResult;
-use super::host::{Ask, Desk, Given, lock};
+use super::host::{Ask, Desk, Given};
 use super::rpc::Asker;
 use super::world::{Happening, MS, World};
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use lictor_api::host::Host;
 use lictor_api::http::answer;
 use lictor_api::hub::{Unheard, Waiter};
 use lictor_api::rpc::Failed;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::effect::Answer;

@@ -1,7 +1,7 @@
 //! Certificates without cryptography, which would not be deterministic: one names its root and its expiry.
 
 use super::federation;
-use super::host::{Desk, decoded, lock};
+use super::host::{Desk, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use lictor_api::port::{Caller, Peer};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
 use lictor_api::tasks::enrol::AgentCertificate;
+use lictor_base::sync::lock;
 use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand};

@@ -1,8 +1,8 @@
 //! Counts what the servers send and receive. Sizes are payloads, without the framing of UDP, TCP, TLS and HTTP/2.
 
-use super::host::lock;
 use super::rpc::Request;
 use super::world::{Happening, SECOND, World};
+use lictor_base::sync::lock;
 use lictor_core::effect::Effect;
 use lictor_core::event::Event;
 use std::collections::BTreeMap;

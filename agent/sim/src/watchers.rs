@@ -1,7 +1,7 @@
 //! Clients that watch the passing instances of `web` at every agent, as load balancers do.
 
 use super::client::call;
-use super::host::{Desk, lock};
+use super::host::Desk;
 use super::production::Token;
 use super::world::{SECOND, World};
 use lictor_api::call::{Call, Method, Source};
@@ -10,6 +10,7 @@ use lictor_api::host::Host as _;
 use lictor_api::http::watch::feed::Feed;
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
+use lictor_base::sync::lock;
 use lictor_catalog::{Status, Store, query};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,10 +5,11 @@ pub(crate) use super::sync::malformed::objects as kubernetes;
 use super::verb::{Output, World};
 use super::{VERBS, argv, dispatch, explain, parse, root, spelled_out};
 use lictor_base::malformed::Verdict;
+use lictor_base::sync::lock;
 use lictor_config::flags;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 /// Arguments, one a line.
 pub(crate) fn arguments(bytes: &[u8]) -> Verdict {
@@ -50,8 +51,8 @@ const LINES: &[&str] = &[
 pub(crate) fn answer(bytes: &[u8]) -> Verdict {
     static AGENT: OnceLock<Agent> = OnceLock::new();
     let agent = AGENT.get_or_init(Agent::start);
-    let _one_at_a_time = agent.turn.lock().unwrap_or_else(PoisonError::into_inner);
-    *agent.body.lock().unwrap_or_else(PoisonError::into_inner) = bytes.to_vec();
+    let _one_at_a_time = lock(&agent.turn);
+    *lock(agent.body) = bytes.to_vec();
     let world = World { env: |_| None, bold: false, consul: false };
     let root = root(|name| LINES.iter().any(|line| line.split(' ').any(|word| word == name)));
     let mut verdict = Err(String::new());
@@ -85,7 +86,7 @@ impl Agent {
         let address = listener.local_addr().expect("it is bound");
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let _ = reply(stream, &BODY.lock().unwrap_or_else(PoisonError::into_inner));
+                let _ = reply(stream, &lock(&BODY));
             }
         });
         Self { address, turn: Mutex::new(()), body: &BODY }

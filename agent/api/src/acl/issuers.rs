@@ -5,9 +5,10 @@ use super::jwt::{BadJwt, Claims, Jwt, Trust};
 use super::kubernetes::{Kubernetes, ReviewError, ServiceAccount};
 use super::method::{Identity, Validator};
 use super::transport::{Endpoint, Transport};
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Maximum number of issuers with state. Only operators add issuers; the least recently used is dropped.
@@ -118,7 +119,7 @@ impl<K: Clone + Ord, V: Default> Table<K, V> {
     }
 
     fn get(&self, key: &K, now: Instant) -> Arc<V> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.0);
         if entries.len() >= ISSUERS_MAX
             && !entries.contains_key(key)
             && let Some(oldest) = entries.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone())
@@ -147,7 +148,7 @@ struct Rate(Mutex<(Instant, u32)>);
 
 impl Rate {
     fn admits(&self, now: Instant) -> bool {
-        let (end, count) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (end, count) = &mut *lock(&self.0);
         if now >= *end {
             *end = now + Duration::from_secs(1);
             *count = 0;

@@ -7,8 +7,9 @@ use super::keys::{BadKeySet, KeySet};
 use super::transport::{Endpoint, Request, RequestError, Transport, fetch, fetch_json};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Minimum time between the end of a fetch and the start of the next.
@@ -90,7 +91,7 @@ struct State {
 
 impl KeyCache {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(super) fn store(&self, keys: KeySet, now: Instant) {

@@ -4,6 +4,7 @@ use super::identity::ROOT_NAME;
 use super::{authority, pem};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use lictor_base::sync::lock;
 use lictor_catalog::Authority;
 use lictor_catalog::mesh::or;
 use lictor_catalog::model::Secret;
@@ -12,7 +13,7 @@ use lictor_config::vault::{Credentials, VaultServer, VaultSettings};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -77,7 +78,7 @@ impl Vault {
     }
 
     fn logins(&self) -> MutexGuard<'_, VecDeque<(VaultServer, Credentials, Secret)>> {
-        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.logins)
     }
 
     /// Renews the token if that is due, and logs in if there is no valid one.

@@ -9,9 +9,10 @@ use crate::http::route::Permission;
 use crate::http::wan::is_unreached;
 use crate::rpc::Failed;
 use crate::{authorize, wan};
+use lictor_base::sync::lock;
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token within acl.token_ttl, and \
                            acl.down_policy is deny; try again when the cluster has a leader";
@@ -60,7 +61,7 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
             return Err(Failed::NotSent);
         }
         let meta = ResponseMeta::of(&reply);
-        let mut refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusal = lock(refusal);
         // An older state may still have a token or rule that was deleted.
         if refusal.as_ref().is_none_or(|refusal| meta.age < ResponseMeta::of(refusal).age) {
             if !meta.is_outdated() || !meta.is_refusal() {
@@ -79,7 +80,7 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
     let is_stale = request.call.params.has("stale");
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, request).is_some();
-    let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let refusal = lock(refusal).take();
     if let (Ok(Attempt::Unserved(_)) | Err(_), Some(reply)) = (&asked, unreached.get()) {
         return Attempt::Done(reply.clone());
     }

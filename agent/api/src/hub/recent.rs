@@ -3,11 +3,12 @@
 
 use super::{Found, Key, find};
 use crate::call::{Read, Subject};
+use lictor_base::sync::lock;
 use lictor_catalog::{Index, Query};
 use lictor_core::view::{LocalView, View};
 use std::collections::HashMap;
 use std::hash::{Hash as _, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum total size of the cached answers in bytes.
 const BYTES_MAX: usize = 8 << 20;
@@ -48,7 +49,7 @@ impl Recent {
     }
 
     fn lock(&self) -> MutexGuard<'_, Cache> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

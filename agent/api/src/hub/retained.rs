@@ -1,9 +1,10 @@
 //! What one evaluation leaves for the next, within a limit on memory.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Each entry counts as at least this part of the limit, for its key and the old table of nodes that it refers to.
 const ENTRIES_MAX: usize = 1024;
@@ -71,7 +72,7 @@ impl<K: Clone + Eq + Hash, V> Retained<K, V> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries<K, V>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries)
     }
 }
 

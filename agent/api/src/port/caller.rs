@@ -9,12 +9,13 @@ use crate::host::{ClusterMember, Host};
 use crate::rpc::views::Content;
 use crate::rpc::wan::Greeting;
 use crate::rpc::{AskedPart, Hello};
+use lictor_base::sync::lock;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
 use lictor_gossip::Lineage;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 /// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,7 +146,7 @@ impl Caller {
 
     pub(super) fn wrote_node(&self, token: &str) {
         if self.peer == Peer::Client {
-            token.clone_into(&mut self.node_token.lock().unwrap_or_else(PoisonError::into_inner));
+            token.clone_into(&mut lock(&self.node_token));
         }
     }
 
@@ -175,7 +176,7 @@ impl Caller {
         if self.peer != Peer::Client && self.node(&view.store).is_some() {
             return true;
         }
-        let node_token = self.node_token.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let node_token = lock(&self.node_token).clone();
         authorize::may_register(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
     }
 }

@@ -3,11 +3,12 @@
 use crate::call::{Call, Reply};
 use crate::http::bridge::{Connection, Machines};
 use futures_util::future::BoxFuture;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Reaches Consul over HTTP.
 pub trait Transport: Debug + Send + Sync {
@@ -71,10 +72,10 @@ impl BridgeState {
     }
 
     pub(crate) fn silent(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.silent)
     }
 
     pub fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.findings)
     }
 }

@@ -1,7 +1,8 @@
 //! Notices when this machine's date jumps.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// A larger difference between the date and the boot clock, from one look to the next, is a jump.
@@ -14,7 +15,7 @@ pub(crate) struct DateMonitor(Mutex<Option<(Instant, u64)>>);
 impl DateMonitor {
     /// How long the date has advanced with the boot clock.
     pub(crate) fn steady_for(&self, now: Instant, unix_ms: u64) -> Duration {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0);
         let steady = last.filter(|(_, at_zero)| now.unix_ms(*at_zero).abs_diff(unix_ms) <= JUMP_MS);
         let since = steady.map_or(now, |(since, _)| since);
         *last = Some((since, now.unix_ms_at_zero(unix_ms)));

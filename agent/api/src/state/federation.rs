@@ -8,6 +8,7 @@ use crate::http::wan::{ReplicationStatus, SecondaryStatus, WanStatus};
 use crate::http::wire::rfc3339;
 use crate::rpc::Failed;
 use crate::rpc::wan::WanError;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_config::WanConfig;
 use lictor_core::server::tags::ServerTags;
@@ -15,7 +16,7 @@ use lictor_core::view::WanView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How long a server may send nothing, although it is probed, before its requests are given up.
@@ -125,11 +126,11 @@ impl Federation {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn replication(&self) -> MutexGuard<'_, ReplicationStatus> {
-        self.replication.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.replication)
     }
 
     /// Takes a new view of the pool. Returns whether the servers of other datacenters have changed.

@@ -4,11 +4,12 @@ use super::signal::{Listener, Signal};
 use crate::http::wire::Leaf;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The host names of an ingress gateway; `None` without TLS.
@@ -79,19 +80,19 @@ pub(crate) struct LeafCache {
 impl LeafCache {
     /// The last known roots, and a listener for the next ones. Their index is 0 until a certificate is requested.
     pub(crate) fn roots(&self) -> (RootsVersion, Listener) {
-        let (version, signal) = &mut *self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let (version, signal) = &mut *lock(&self.roots);
         (*version, signal.listener())
     }
 
     pub(crate) fn set_roots(&self, version: RootsVersion) {
-        let mut roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut roots = lock(&self.roots);
         if roots.0.index != version.index && roots.0.seen <= version.seen {
             *roots = (version, Signal::default());
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Entry>> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cached)
     }
 
     /// The cached certificate, if it need not be replaced yet.

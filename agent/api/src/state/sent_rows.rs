@@ -1,8 +1,9 @@
 //! The versions of the shared rows that a primary has sent.
 
+use lictor_base::sync::lock;
 use lictor_catalog::replication::{SharedRows, SharedVersion};
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Maximum number of versions that are remembered. They share most of their memory.
 const VERSIONS_MAX: usize = 64;
@@ -12,12 +13,12 @@ const VERSIONS_MAX: usize = 64;
 pub(crate) struct SentRows(Mutex<VecDeque<(SharedVersion, SharedRows)>>);
 impl SentRows {
     pub(crate) fn get(&self, version: SharedVersion) -> Option<SharedRows> {
-        let sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = lock(&self.0);
         sent.iter().find(|(known, _)| *known == version).map(|(_, rows)| rows.clone())
     }
 
     pub(crate) fn insert(&self, version: SharedVersion, rows: SharedRows) {
-        let mut sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sent = lock(&self.0);
         if sent.iter().all(|(known, _)| *known != version) {
             sent.truncate(VERSIONS_MAX - 1);
             sent.push_front((version, rows));

@@ -1,10 +1,11 @@
 //! The views that a server has filtered for its DNS token, as long as its state and the permissions stay the same.
 
 use crate::acl::May;
+use lictor_base::sync::lock;
 use lictor_catalog::{Index, Scope, Store};
 use lictor_core::view::View;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const VIEWS_MAX: usize = 4096;
 
@@ -20,7 +21,7 @@ struct Generation {
 
 impl ServerViews {
     pub(crate) fn get(&self, view: &View, permissions: &May, scope: &Scope) -> Arc<Store> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || lock(&self.0);
         let is_current = |cached: &Generation| cached.applied == view.applied && cached.permissions == *permissions;
         let mut cached = lock();
         if !is_current(&cached) {

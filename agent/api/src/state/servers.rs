@@ -2,10 +2,11 @@
 //!
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_gossip::{ClusterHistory, Lineage, Member};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How long a server that did not respond is asked last, whatever the others report. They may reach it when this agent
@@ -62,7 +63,7 @@ impl KnownServers {
 
     /// What gossip has last reported of earlier servers and clusters.
     pub fn history(&self) -> MutexGuard<'_, ClusterHistory> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.history)
     }
 
     /// Whether requests go to servers that gossip lists as failed.
@@ -110,7 +111,7 @@ impl KnownServers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

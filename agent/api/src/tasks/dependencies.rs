@@ -5,6 +5,7 @@ use super::LOG;
 use crate::authorize::{self, By};
 use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
+use lictor_base::sync::lock;
 use lictor_base::time::{Instant, median};
 use lictor_catalog::command::JOURNAL_LEVEL;
 use lictor_catalog::model::{Dependency, ServiceId, ServiceName, folded};
@@ -15,7 +16,7 @@ use lictor_core::view::LocalView;
 use lictor_local::Credential;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How often to look for something new.
@@ -54,7 +55,7 @@ impl Noted {
 
 impl Dependencies {
     fn noted(&self) -> MutexGuard<'_, BTreeMap<Dependency, Noted>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// A client asks for a service. `local`: this agent's node and services; clients elsewhere are not noted.

@@ -5,9 +5,10 @@
 
 use super::codec::{Entry, Suffix};
 use super::log::Log;
+use lictor_base::sync::lock;
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::storage::{NoSnapshot, StopSign, Storage, StorageOp, StorageResult};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 impl omnipaxos::storage::Entry for Entry {
     type Snapshot = NoSnapshot;
@@ -35,7 +36,7 @@ impl Lent {
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.log)
     }
 
     fn write(&self, operation: StorageOp<Entry>) -> StorageResult<()> {

@@ -1,9 +1,10 @@
 //! Wraps the storage backend of redb and remembers which call failed first. redb reports an error without its origin,
 //! but the origin decides what to do: a full disk is waited out, a failed sync ends the process.
 
+use lictor_base::sync::lock;
 use redb::StorageBackend;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The system, or the process, has no free file descriptor. They have no `io::ErrorKind`.
 const ENFILE: i32 = 23;
@@ -42,12 +43,12 @@ pub struct Witness(Arc<Mutex<Option<Failure>>>);
 
 impl Witness {
     pub fn first(&self) -> Option<Failure> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     pub(super) fn saw<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result {
-            let mut first = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut first = lock(&self.0);
             first.get_or_insert_with(|| Failure { call, kind: error.kind(), text: error.to_string() });
         }
         result

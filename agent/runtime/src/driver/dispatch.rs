@@ -37,6 +37,7 @@ use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submit
 use lictor_api::state::State;
 use lictor_api::state::cache::{CachedRows, ClientCache};
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
 use lictor_catalog::{Command, Index, NodeCoordinate, Scope, Store};
@@ -49,7 +50,7 @@ use lictor_core::view::{LocalView, View};
 use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use uuid::Uuid;
@@ -247,9 +248,7 @@ impl Dispatcher {
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(kept) = &self.tokens {
             // A small file, which rarely changes.
-            let kept = tokio::task::block_in_place(|| {
-                kept.lock().unwrap_or_else(PoisonError::into_inner).keep(which, &secret)
-            });
+            let kept = tokio::task::block_in_place(|| lock(kept).keep(which, &secret));
             if let Err(problem) = kept {
                 tracing::error!("{problem}");
             }
@@ -267,7 +266,7 @@ impl Dispatcher {
         let old = self.speakers.tokens();
         self.speakers.configure(new);
         if let Some(kept) = &self.tokens {
-            let kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+            let kept = lock(kept);
             self.speakers.set_tokens(|tokens| kept.apply(tokens));
         }
         self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
@@ -353,7 +352,7 @@ impl Host for Dispatcher {
     }
 
     fn rng(&self) -> Rng {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).split()
+        lock(&self.rng).split()
     }
 
     fn hold(&self) -> Duration {

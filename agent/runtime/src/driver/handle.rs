@@ -12,6 +12,7 @@ use lictor_api::acl::ANYONE;
 use lictor_api::call::Act;
 use lictor_api::http::Context;
 use lictor_base::metrics::Telemetry;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, SessionCommand};
 use lictor_config::facts::Facts;
@@ -23,7 +24,7 @@ use lictor_core::view::{LocalView, View};
 use lictor_gossip::Key;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
@@ -92,7 +93,7 @@ impl Handle {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     /// Shows a local view to readers, unless they have a newer one. The agent's thread does it, and the hub's before it

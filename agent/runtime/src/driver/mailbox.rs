@@ -4,6 +4,7 @@
 //! calls, and everything else that waits, so that a flood of either delays a heartbeat by at most one turn and never
 //! displaces it.
 
+use lictor_base::sync::lock;
 use lictor_core::event::Event;
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -37,7 +38,7 @@ pub struct Mailbox {
 impl Mailbox {
     fn lock(&self) -> MutexGuard<'_, Lanes> {
         // A panic while this lock is held cannot leave a queue half changed.
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.lanes)
     }
 
     pub fn push(&self, lane: Lane, event: Event) -> Result<(), Full> {

@@ -6,11 +6,12 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lictor_api::acl::May;
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::host::Host as _;
+use lictor_base::sync::lock;
 use lictor_catalog::model::Secret;
 use lictor_mesh::{Agent, AgentError, Data, Request, Resource, Response};
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -51,7 +52,7 @@ impl Watches {
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<Key, watch::Sender<Option<Data>>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.running)
     }
 
     /// The present value of a resource, and then its changes. A slow subscriber skips to the latest.

@@ -29,13 +29,14 @@ use lictor_api::call::{Call, Method, Params, Reply, Source};
 use lictor_api::http::route::Body;
 use lictor_api::http::{answer, routes, wire};
 use lictor_base::origin;
+use lictor_base::sync::lock;
 use lictor_config::facts::Facts;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
@@ -78,7 +79,7 @@ impl Connections {
     }
 
     fn enter(self: &Arc<Self>, from: IpAddr) -> Option<Seat> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         let count = open.entry(from).or_default();
         let max = self.max.load(Ordering::Relaxed);
         if max > 0 && *count >= max {
@@ -97,7 +98,7 @@ struct Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut open = self.connections.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.connections.open);
         if let Some(count) = open.get_mut(&self.from) {
             *count -= 1;
             if *count == 0 {

@@ -14,10 +14,11 @@ use lictor_api::call::{Call, Reply};
 use lictor_api::host::Host as _;
 use lictor_api::http::watch::feed::Feed;
 use lictor_base::backoff::Backoff;
+use lictor_base::sync::lock;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Receiver, Sender};
@@ -56,10 +57,6 @@ pub struct Crowded;
 
 /// A feed; `None` after another stream has taken it over.
 type Slot = Arc<Mutex<Option<Feed>>>;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// All streams of one agent.
 #[derive(Debug, Default)]

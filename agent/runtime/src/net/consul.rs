@@ -7,13 +7,14 @@ use lictor_api::call::{Call, Reply};
 use lictor_api::forward::consul::TIMEOUT;
 use lictor_api::http::bridge::Connection;
 use lictor_api::state::bridge::{SendError, Transport};
+use lictor_base::sync::lock;
 use lictor_cloud::client::{Client, ClientError, Limits, Settings};
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The largest response is a snapshot. Callers have shorter timeouts.
@@ -35,7 +36,7 @@ impl fmt::Debug for ConsulTransport {
 
 impl ConsulTransport {
     fn clients(&self, to: &Connection) -> MutexGuard<'_, (Connection, Clients)> {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.0);
         if cache.0 != *to {
             *cache = (to.clone(), Clients::new());
         }

@@ -6,12 +6,13 @@ use crate::driver::mailbox::Lane;
 use crate::os::task;
 use crate::telemetry::meter::Event as Figure;
 use bytes::Bytes;
+use lictor_base::sync::lock;
 use lictor_core::event::{Event, WanEvent};
 use lictor_gossip::DialError;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -62,7 +63,7 @@ pub struct Answers(Mutex<HashMap<u64, oneshot::Sender<Bytes>>>);
 
 impl Answers {
     pub fn give(&self, ticket: u64, body: Bytes) {
-        let asker = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&ticket);
+        let asker = lock(&self.0).remove(&ticket);
         if let Some(asker) = asker {
             let _ = asker.send(body);
         }
@@ -70,12 +71,12 @@ impl Answers {
 
     fn expect(&self, ticket: u64) -> oneshot::Receiver<Bytes> {
         let (sender, receiver) = oneshot::channel();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(ticket, sender);
+        lock(&self.0).insert(ticket, sender);
         receiver
     }
 
     fn forget(&self, ticket: u64) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&ticket);
+        lock(&self.0).remove(&ticket);
     }
 }
 

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, header};
 use lictor_api::acl::transport::{REQUEST_TIMEOUT, RESPONSE_MAX, Request, Transport};
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_cloud::client::{Client, ClientError, Limits, Settings};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 const LIMITS: Limits = Limits { timeout: REQUEST_TIMEOUT, size: RESPONSE_MAX };
@@ -22,7 +23,7 @@ pub(crate) struct HttpTransport(Mutex<BTreeMap<(String, bool), Client>>);
 
 impl HttpTransport {
     fn client(&self, ca: String, redirects: bool) -> Result<Client, ClientError> {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = lock(&self.0);
         let key = (ca, redirects);
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());

@@ -4,10 +4,11 @@
 //! failed slowly the last time leave half of the threads to the others.
 
 use crate::os::clock;
+use lictor_base::sync::lock;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -70,7 +71,7 @@ impl Resolver {
     }
 
     fn names(&self) -> MutexGuard<'_, Names> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.names)
     }
 
     async fn resolve(self: &Arc<Self>, name: &str, wait: Duration) -> Addresses {

@@ -1,10 +1,11 @@
 //! Finds members in the local network by multicast DNS (RFC 6762, 6763), and makes this agent findable.
 
+use lictor_base::sync::lock;
 use lictor_base::time::parse_duration;
 use lictor_config::facts::Facts;
 use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The service under which agents are announced and looked for, unless `service=` names another.
@@ -79,7 +80,7 @@ impl Neighbours {
 
     /// Announces this agent under a service, unless it is announced already.
     fn announce(&self, service: &str, facts: &Facts) -> Result<ServiceDaemon, mdns_sd::Error> {
-        let mut responder = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut responder = lock(&self.0);
         let Responder { daemon, announced } = match &mut *responder {
             Some(responder) => responder,
             none => none.insert(Responder { daemon: ServiceDaemon::new()?, announced: Vec::new() }),

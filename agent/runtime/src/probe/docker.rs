@@ -4,6 +4,7 @@ use super::failed;
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Bytes};
+use lictor_base::sync::lock;
 use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::{Captured, Outcome, Tail};
 use reqwest::redirect::Policy;
@@ -11,7 +12,7 @@ use reqwest::{Client, Response, Url};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::error::Error;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Maximum size of an answer about a program in bytes.
 const ANSWER_MAX: usize = 1 << 20;
@@ -40,7 +41,7 @@ struct Program {
 
 impl Unfinished {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Program>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,12 +1,13 @@
 //! TLS sessions and open connections that checks use again. Neither shows a certificate, so both rely on a recent full
 //! handshake.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_local::checks::TlsOptions;
 use rustls::pki_types::CertificateDer;
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How long after the start of its first handshake an item is used, and so can hide a replaced certificate.
@@ -41,7 +42,7 @@ impl<T> Pool<T> {
     }
 
     fn idle(&self) -> MutexGuard<'_, Idle<T>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.idle)
     }
 
     pub(super) fn take(&self, target: &Target, now: Instant) -> Option<(T, Instant)> {

@@ -31,6 +31,7 @@ use lictor_api::rpc::{
 };
 use lictor_api::state::State;
 use lictor_api::state::federation::SILENCE_MAX;
+use lictor_base::sync::lock;
 use lictor_catalog::Store;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};
@@ -41,7 +42,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -154,17 +155,17 @@ impl Client {
     }
 
     pub(crate) fn cluster(&self) -> Option<Uuid> {
-        self.hello.lock().unwrap_or_else(PoisonError::into_inner).cluster
+        lock(&self.hello).cluster
     }
 
     /// Changes how this agent introduces itself.
     pub fn introduce(&self, change: impl FnOnce(&mut Hello)) {
-        change(&mut self.hello.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.hello));
     }
 
     /// How this agent introduces itself.
     pub fn hello(&self) -> Hello {
-        self.hello.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.hello).clone()
     }
 
     /// Sets the engine that sends this agent's messages.
@@ -483,7 +484,7 @@ impl Client {
     /// Queues a message for a peer, or drops it when the peer is slow, as a network would.
     pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
         let way = (to, envelope.is_bulk());
-        let mut envelopes = self.envelopes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut envelopes = lock(&self.envelopes);
         // A broken stream stays in the map during the pause before the next attempt: messages queued meanwhile are
         // lost.
         if let Some(stream) = envelopes.get_mut(&way).filter(|stream| stream.address == address) {
@@ -513,7 +514,7 @@ impl Client {
         // A pause before the next attempt, so that not every dropped message dials a dead address again.
         tokio::time::sleep(Duration::from_millis(100)).await;
         {
-            let mut envelopes = self.envelopes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut envelopes = lock(&self.envelopes);
             // A stream to another address may have replaced this one, and must stay.
             if envelopes.get(&way).is_some_and(|stream| stream.number == number) {
                 envelopes.remove(&way);

@@ -3,9 +3,10 @@
 
 use super::client::Sender;
 use lictor_api::rpc::{Failed, Paths};
+use lictor_base::sync::lock;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::OnceCell;
 
 /// Maximum number of concurrent calls on one connection; further calls get another. Servers allow twice as many, so
@@ -60,7 +61,7 @@ fn is_of_use(line: &Line) -> bool {
 impl Lines {
     /// A connection to this server with room for one more call.
     pub(super) fn line(&self, to: SocketAddr, class: Class) -> Line {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = lock(&self.0);
         let with_room = |line: &&Line| is_of_use(line) && Arc::strong_count(line) <= CALLS_MAX;
         if let Some(own) = lines.get_mut(&(to, class)) {
             // Additional connections are closed when they have no calls left.
@@ -82,11 +83,11 @@ impl Lines {
     }
 
     pub(super) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.0).clear();
     }
 
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).values().map(Vec::len).sum()
+        lock(&self.0).values().map(Vec::len).sum()
     }
 }

@@ -6,6 +6,7 @@ use super::records::Records;
 use crate::driver::handle::{Handle, time_until};
 use crate::driver::mailbox::Lane;
 use crate::os::clock;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::event::Event;
 use lictor_gossip::Member;
@@ -50,14 +51,14 @@ struct Queue {
 
 impl Queue {
     fn put(&self, change: impl FnOnce(&mut Waiting)) {
-        change(&mut self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.waiting));
         self.filled.notify_one();
     }
 
     /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
     fn take(&self, deadline: Option<Instant>) -> Option<Waiting> {
         let limit = deadline.map_or(Duration::MAX, time_until);
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = lock(&self.waiting);
         let (mut waiting, _) = self
             .filled
             .wait_timeout_while(waiting, limit, |waiting| waiting.is_empty() && !waiting.closed)
@@ -95,7 +96,7 @@ impl Files {
                     let failed = failed.clone();
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
                 }
-                let has_forgotten = handle.has_forgotten_peers.lock().unwrap_or_else(PoisonError::into_inner);
+                let has_forgotten = lock(&handle.has_forgotten_peers);
                 if *has_forgotten {
                     peers_file = Writer::default();
                     continue;

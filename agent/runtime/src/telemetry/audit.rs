@@ -10,10 +10,11 @@ use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::escape;
+use lictor_base::sync::lock;
 use lictor_config::AuditFile;
 use serde::Serialize;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The files of the audit log.
 #[derive(Debug)]
@@ -65,7 +66,7 @@ impl Drop for Line<'_> {
         let text = serde_json::to_string(&*self).expect("a value with text for keys, in memory");
         let text = escape::line(&text) + "\n";
         for file in &self.audit.0 {
-            if let Err(error) = file.lock().unwrap_or_else(PoisonError::into_inner).append(text.as_bytes()) {
+            if let Err(error) = lock(file).append(text.as_bytes()) {
                 throttled!(error, "a line of the audit log is lost: {error}");
             }
         }

@@ -1,8 +1,9 @@
 //! How often each client asks DNS: the first thing to know when an agent has much to do.
 
+use lictor_base::sync::lock;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Maximum number of clients that are counted in one interval. Further ones are left out.
 const COUNTED_MAX: usize = 4096;
@@ -22,7 +23,7 @@ struct Counts {
 
 impl Clients {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Counts a question.

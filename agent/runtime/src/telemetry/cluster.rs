@@ -8,9 +8,10 @@ use lictor_api::dispatch::troubles;
 use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
+use lictor_base::sync::lock;
 use lictor_catalog::{AllowAll, Index, Query, Rows, Status, Store};
 use lictor_gossip::{Member, MemberStatus};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// The gauges, computed once for each state, since finding all troubles visits every failing check.
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ type Version = (Index, u64, Vec<Active>);
 impl Gauges {
     pub(super) fn read(&self, context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
         let version = (context.view.applied, context.local.version, active.to_vec());
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = lock(&self.0);
         cached.take_if(|(known, _)| *known != version);
         cached.get_or_insert_with(|| (version, compute(context, active))).1.clone()
     }

@@ -13,12 +13,13 @@ use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
 use lictor_base::metrics::{Counts, INTERVAL, Report, Row, Sample};
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::view::{CONSUL_LEVEL, View};
 use lictor_gossip::MemberStatus;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
@@ -268,15 +269,15 @@ impl Meter {
 
     /// Stores the agent's own counters.
     pub fn counted(&self, counts: Counts) {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+        *lock(&self.counts) = counts;
     }
 
     fn counts(&self) -> Counts {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.counts)
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.kept)
     }
 
     /// Moves what the recorders hold into the current interval and the total.

@@ -6,12 +6,13 @@
 use super::log;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
+use lictor_base::sync::lock;
 use lictor_config::LogLevel;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -74,7 +75,7 @@ impl Queue {
 impl Listener {
     /// All queued lines, and the number of lines lost after them.
     fn take(&self) -> String {
-        let queue = std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner));
+        let queue = std::mem::take(&mut *lock(&self.queue));
         let mut text = String::with_capacity(queue.bytes);
         text.extend(queue.lines);
         if queue.lost > 0 {
@@ -92,7 +93,7 @@ impl Monitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Listener>>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.listeners)
     }
 
     /// Streams the lines of this level and above, from now on.
@@ -121,7 +122,7 @@ impl Monitor {
         let mut forms: [Option<String>; 2] = [None, None];
         for listener in self.lock().iter().filter(|listener| level >= listener.level) {
             let line = forms[usize::from(listener.json)].get_or_insert_with(|| write(listener.json));
-            listener.queue.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+            lock(&listener.queue).push(line);
         }
     }
 }

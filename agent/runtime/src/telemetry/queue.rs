@@ -1,12 +1,13 @@
 //! Standard error behind a queue, so that a reader that stops does not block the threads that log.
 
+use lictor_base::sync::lock;
 use nix::sys::signal::{SigSet, Signal};
 use std::io::{self, Write};
 use std::os::fd::AsFd as _;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 const LINES_MAX: usize = 4096;
@@ -28,7 +29,7 @@ impl Queue {
             let _ = SigSet::from(Signal::SIGTTOU).thread_block();
             for line in lines {
                 let _ = stderr.write_all(&line);
-                let mut queued = QUEUED.0.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut queued = lock(&QUEUED.0);
                 *queued -= 1;
                 if *queued == 0 {
                     drop(queued);
@@ -45,7 +46,7 @@ impl Queue {
 
 impl Write for Queue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut queued = QUEUED.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queued = lock(&QUEUED.0);
         match self.0.try_send(line.to_vec()) {
             Ok(()) => *queued += 1,
             Err(_full) => _ = DROPPED.fetch_add(1, Relaxed),
@@ -60,6 +61,6 @@ impl Write for Queue {
 
 /// Waits briefly for the lines of [`start_on_stderr`](super::log::start_on_stderr), before the process ends.
 pub fn flush() {
-    let queued = QUEUED.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let queued = lock(&QUEUED.0);
     drop(QUEUED.1.wait_timeout_while(queued, FLUSH_TIMEOUT, |queued| *queued > 0));
 }

@@ -3,12 +3,13 @@
 //! A syslog that does not read must not stop the agent. Lines are dropped then, and their number is reported later.
 
 use super::log;
+use lictor_base::sync::lock;
 use lictor_config::{LogLevel, Syslog};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::{self, Write as _};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
@@ -86,7 +87,7 @@ impl Sender {
     }
 
     fn send(&self, level: LogLevel, line: &str) {
-        let State { stream, dropped } = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let State { stream, dropped } = &mut *lock(&self.state);
         if *dropped > 0 {
             let report = format!("[WARN]  agent: log lines dropped while syslog was slow or absent: {dropped}");
             if self.deliver(stream, &self.message(LogLevel::Warn, &report)).is_ok() {

@@ -1,7 +1,8 @@
 //! A rate limit for log lines that unauthenticated peers can cause.
 
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 const WINDOW: Duration = Duration::from_secs(60);
@@ -28,7 +29,7 @@ impl<const LINES_MAX: u64> Throttle<LINES_MAX> {
 
     /// If a line may be written, the number of lines that were suppressed before it.
     pub(crate) fn admit(&self, now: Instant) -> Option<u64> {
-        let (end, lines) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (end, lines) = &mut *lock(&self.0);
         if now >= *end {
             *end = now + WINDOW;
             return Some(std::mem::replace(lines, 1).saturating_sub(LINES_MAX));

@@ -21,6 +21,7 @@ use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::{Found, Own};
 use lictor_api::port::Peer;
+use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{TlsConfig, TlsFace};
 use lictor_pki::explain;
@@ -30,7 +31,7 @@ use session::{Port, Session};
 use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -128,7 +129,7 @@ impl Tls {
     }
 
     fn parts(&self) -> MutexGuard<'_, Parts> {
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.parts)
     }
 
     fn change(&self, change: impl FnOnce(&mut Parts)) -> Result<(), TlsError> {

@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_base::cause::cause;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_runtime::http::HEADERS_MAX;
 use lictor_runtime::net::dial;
@@ -19,7 +20,7 @@ use lictor_runtime::os::clock;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -83,10 +84,6 @@ pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
     let _ = socket.set_tcp_notsent_lowat(128 << 10);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Sender {

@@ -11,13 +11,13 @@ use super::progress::Progress;
 use contents::Contents;
 use error::failure;
 use lictor_base::cause::cause;
+use lictor_base::sync::lock;
 use lictor_mesh::Response;
 use lictor_runtime::http::local::LocalApi;
 use options::renamed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// Longer than an agent holds a call while there is no leader, and longer than a leave may take.
@@ -215,7 +215,7 @@ impl Client {
             return Ok(false);
         };
         let token = options::read_token(path)?;
-        let new_token = || self.new_token.lock().unwrap_or_else(PoisonError::into_inner);
+        let new_token = || lock(&self.new_token);
         if token.is_empty() || token == *new_token().as_ref().unwrap_or(&self.options.token) {
             return Ok(false);
         }
@@ -235,7 +235,7 @@ impl Client {
     }
 
     fn request(&self, method: reqwest::Method, path: &str, query: &[(&str, String)]) -> reqwest::RequestBuilder {
-        let new_token = self.new_token.lock().unwrap_or_else(PoisonError::into_inner);
+        let new_token = lock(&self.new_token);
         self.request_with(new_token.as_ref().unwrap_or(&self.options.token), method, path, query)
     }
 

@@ -2,10 +2,11 @@
 
 use super::OverrideError;
 use crate::proto::TYPE_PREFIX;
+use lictor_base::sync::lock;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 
 /// Total length of the cached texts, in bytes.
 const CACHE_MAX: usize = 8 << 20;
@@ -17,7 +18,7 @@ static TYPES: LazyLock<DescriptorPool> = LazyLock::new(|| {
 static CACHE: LazyLock<Mutex<HashMap<(&str, String), DynamicMessage>>> = LazyLock::new(Mutex::default);
 
 pub(super) fn parse(name: &'static str, text: &str) -> Result<DynamicMessage, OverrideError> {
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = lock(&CACHE);
     let key = (name, text.to_owned());
     if let Some(message) = cache.get(&key) {
         return Ok(message.clone());

@@ -2,8 +2,9 @@
 
 use super::shape::Fields;
 use super::{BadFilter, Filter};
+use lictor_base::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Maximum total size in bytes. A full cache is emptied.
 const BYTES_MAX: usize = 8 << 20;
@@ -20,7 +21,7 @@ static CACHE: Mutex<Cache> = Mutex::new(EMPTY);
 impl Filter {
     /// As [`Filter::compile`], but reuses a recent result.
     pub(crate) fn cached(source: &str, fields: Fields) -> Result<Self, BadFilter> {
-        let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || lock(&CACHE);
         let fits = |filter: &&Self| std::ptr::eq(filter.fields, fields);
         if let Some(filter) = lock().filters.get(source).and_then(|filters| filters.iter().find(fits)) {
             return Ok(filter.clone());

@@ -3,12 +3,13 @@
 
 use super::generator;
 use lictor_base::json::same;
+use lictor_base::sync::lock;
 use schemars::JsonSchema;
 use schemars::generate::Contract;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The schema of a body, with the schemas that it refers to by name.
 struct Known {
@@ -21,7 +22,7 @@ static KNOWN: Mutex<BTreeMap<Cow<'static, str>, Arc<Known>>> = Mutex::new(BTreeM
 
 impl Known {
     fn of<T: JsonSchema>() -> Arc<Self> {
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&KNOWN);
         Arc::clone(known.entry(T::schema_name()).or_insert_with(|| {
             let mut schemas = generator(Contract::Deserialize);
             let root = schemas.subschema_for::<T>().into();

@@ -3,11 +3,12 @@
 use super::Entries;
 use crate::rpc::views::Registration;
 use futures_util::task::AtomicWaker;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 /// A handle to the client cache. Clones share its entries.
@@ -37,7 +38,7 @@ impl RefUnwindSafe for Shared {}
 impl ClientCache {
     #[doc(hidden)]
     pub fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.entries)
     }
 
     /// Changes the cache, and wakes the subscription.
@@ -48,7 +49,7 @@ impl ClientCache {
     }
 
     pub(crate) fn publish_heartbeat(&self, heartbeat: Heartbeat) {
-        *self.0.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(heartbeat);
+        *lock(&self.0.heartbeat) = Some(heartbeat);
         self.0.heartbeat_reader.wake();
     }
 
@@ -56,7 +57,7 @@ impl ClientCache {
     pub(crate) async fn next_heartbeat(&self) -> Heartbeat {
         std::future::poll_fn(|context| {
             self.0.heartbeat_reader.register(context.waker());
-            self.0.heartbeat.lock().unwrap_or_else(PoisonError::into_inner).take().map_or(Poll::Pending, Poll::Ready)
+            lock(&self.0.heartbeat).take().map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }

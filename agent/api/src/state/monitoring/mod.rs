@@ -11,19 +11,16 @@ pub(crate) use tally::Tally;
 pub(crate) use worker::Worker;
 
 use super::signal::{Listener, Signal};
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_config::MonitorConfig;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Debug, Default)]
 pub struct Monitoring {
     config: Mutex<(Arc<MonitorConfig>, Signal)>,
     worker: Mutex<Worker>,
     tally: Mutex<Tally>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Monitoring {

@@ -8,10 +8,11 @@ use crate::rpc::{Frames, frame};
 use bytes::Bytes;
 use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
+use lictor_base::sync::lock;
 use lictor_core::unserved::Unserved;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -28,7 +29,7 @@ struct Pending {
 
 impl Batches {
     fn lock(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<Pending>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 
