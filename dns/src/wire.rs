@@ -140,7 +140,7 @@ impl<'m, 'o> Writer<'m, 'o> {
             for label in name.iter().rev() {
                 let Some(at) = self.names.get(&(end, label)) else { break };
                 end = *at;
-                known = known + 1;
+                known += 1;
                 spared = spared + 1 + label.len();
             }
         }

@@ -175,7 +175,7 @@ async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_thrott
                         <SessionToken>swordfish</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration>";
             (200, format!("<{action}Response><{action}Result><Credentials>{keys}</Credentials></{action}Result></{action}Response>"))
         }
-        ("/", _) if searches.fetch_add(1, Ordering::Relaxed) % 2 == 0 => (503, "<Code>RequestLimitExceeded</Code>".to_owned()),
+        ("/", _) if searches.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) => (503, "<Code>RequestLimitExceeded</Code>".to_owned()),
         _ => aws(request, &server, ""),
     });
     let entry = r#"provider=aws tag_key=role tag_value="a=b c""#;

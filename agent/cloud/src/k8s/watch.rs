@@ -175,7 +175,7 @@ impl Connection<'_> {
                 objects.insert((metadata.namespace, metadata.name), decode(item.get()));
             }
             token = list.metadata.r#continue.filter(|token| !token.is_empty());
-            count = count + size;
+            count += size;
             if token.is_none() {
                 return Ok((objects, list.metadata.resource_version));
             }

@@ -231,8 +231,8 @@ fn a_long_list_is_gone_through_in_slices_and_the_dead_come_first() {
     while calls == 0 || !desk.reconciler.is_finished() {
         let commands = desk.wish(0, &members);
         assert!(commands.len() <= 256);
-        calls = calls + 1;
-        writes = writes + commands.len();
+        calls += 1;
+        writes += commands.len();
         commands.into_iter().for_each(|command| desk.apply(command));
     }
     assert_eq!((calls, writes), (8, 2000), "each member is looked at once");

@@ -154,8 +154,8 @@ impl World {
                 Output::Packet { to, bytes } => {
                     assert!(bytes.len() <= 1400, "a packet of {} bytes", bytes.len());
                     self.digest = crc32c::crc32c_append(self.digest, &bytes);
-                    self.packets = self.packets + 1;
-                    self.bytes = self.bytes + bytes.len() as u64;
+                    self.packets += 1;
+                    self.bytes += bytes.len() as u64;
                     self.record.iter_mut().for_each(|record| record.push((true, bytes.clone())));
                     if self.rng.below(100) >= self.loss && !self.cuts.contains(&(at, to)) {
                         self.deliver(Arrival::Packet { to, from: at, bytes });

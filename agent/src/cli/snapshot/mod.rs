@@ -203,8 +203,8 @@ fn prefixes(backup: &Snapshot, depth: usize, filter: &str) -> BTreeMap<String, (
         let entry = row.entry();
         let end = entry.key.match_indices('/').nth(depth - 1).map_or(entry.key.len(), |(at, _)| at);
         let (count, bytes) = found.entry(entry.key[..end].to_owned()).or_default();
-        *count = *count + 1;
-        *bytes = *bytes + (entry.key.len() + entry.value.len()) as u64;
+        *count += 1;
+        *bytes += (entry.key.len() + entry.value.len()) as u64;
     }
     found
 }
