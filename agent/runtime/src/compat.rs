@@ -1,9 +1,9 @@
 //! Released items that the agent itself no longer uses.
 
 use crate::assemble::{self, Running};
-use crate::driver::dispatch::Dispatcher;
-use crate::driver::handle::Handle;
+use crate::driver::dispatch::{Dispatcher, Leaves};
 use crate::driver::hub::Hub;
+use crate::handle::Handle;
 use crate::reload::Live;
 use crate::rpc::client::Client;
 use crate::storage::tokens::Kept;
@@ -28,10 +28,6 @@ pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<R
     assemble::start(config, &Options::from_debug(config), MeshBootstrap::default(), WanConfig::defaults(config), log)
         .await
 }
-
-/// The certificates of services that an agent has cached.
-#[derive(Debug, Default)]
-pub struct Leaves(());
 
 impl Leaves {
     /// Responds once the certificate's index is above the client's, or the client's wait is over.

@@ -2,7 +2,7 @@
 //! this crate turns outside input into events, and effects into actions.
 //!
 //! [`run`] starts the log, enrols the agent if necessary, and calls `assemble::start`. That locks the data directory,
-//! binds the sockets, opens the log store, and only then starts threads and tasks. [`driver::handle::Handle`] reaches the
+//! binds the sockets, opens the log store, and only then starts threads and tasks. [`handle::Handle`] reaches the
 //! state machine's thread, and [`driver::dispatch::Dispatcher`] serves requests.
 //!
 //! A reload reads all sources again, keeps the last good content of a refused file, and applies what needs no restart
@@ -12,27 +12,29 @@
 pub mod assemble;
 pub mod background;
 pub mod banner;
+pub mod body;
 pub mod compat;
+pub mod console;
 pub mod driver;
 pub mod embedded;
-mod grpc;
-pub mod http;
+pub mod handle;
+pub mod limits;
 pub mod net;
 pub mod os;
 #[doc(hidden)]
 pub mod preflight;
 pub mod probe;
 pub mod reload;
-mod reloader;
+mod remote;
 pub mod rpc;
+pub mod serve;
+mod settings;
 pub mod storage;
 pub mod telemetry;
 pub mod tls;
 
-use self::http::local::LocalApi;
 use assemble::Running;
 use background::enrol;
-use driver::handle;
 use lictor_api::call::Act;
 use lictor_config::{LogLevel, Resolved, WanConfig};
 use lictor_core::agent;
@@ -41,14 +43,16 @@ use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use os::signals::Signals;
 use os::{clock, manager};
 use reload::Configured;
-use reloader::Reloader;
+use reload::reloader::Reloader;
+use serve::http::figures;
+use serve::http::local::LocalApi;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
+use telemetry::log;
 use telemetry::monitor::Monitor;
-use telemetry::{console, figures, log};
 
 /// Maximum time for leaving the cluster. The agent gives up by itself before that.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs() + 5);
@@ -127,7 +131,7 @@ impl Started {
         log: (Arc<Monitor>, log::SetLevel),
     ) -> Result<Self, String> {
         lictor_pki::install_provider();
-        config = net::address::wait(config, &mut *sources).await?;
+        config = assemble::address::wait(config, &mut *sources).await?;
         for warning in &config.warnings {
             tracing::warn!("{warning}");
         }
@@ -291,7 +295,7 @@ async fn have_left(agent: &Started, stops: &mut Signals) {
     let (until, mut seen) = (clock::now() + config.leave.leave_drain_time, running.handle.meter.requests());
     while clock::now() < until {
         tokio::select! {
-            () = tokio::time::sleep(QUIET.min(handle::time_until(until))) => {}
+            () = tokio::time::sleep(QUIET.min(clock::time_until(until))) => {}
             _ = stops.next() => return,
         }
         let requests = running.handle.meter.requests();

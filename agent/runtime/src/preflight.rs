@@ -1,6 +1,6 @@
 //! The checks of a start that need no socket and change no file. `lictor validate` runs them too.
 
-use crate::net::dns;
+use crate::serve::dns;
 use crate::tls::{self, TlsError};
 use lictor_config::{HttpAddr, Resolved};
 use std::os::unix::net::SocketAddr;

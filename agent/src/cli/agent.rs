@@ -7,10 +7,10 @@ use clap::ArgMatches;
 use lictor_config::entries::MeshBootstrap;
 use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
-use lictor_runtime::http::local::LocalApi;
+use lictor_runtime::console;
 use lictor_runtime::os::{manager, signals};
 use lictor_runtime::reload::Configured;
-use lictor_runtime::telemetry::console;
+use lictor_runtime::serve::http::local::LocalApi;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {

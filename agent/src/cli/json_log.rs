@@ -1,6 +1,6 @@
 //! `-log-json` takes effect before the command line is parsed, so that its errors are JSON too.
 
-use lictor_runtime::telemetry::console;
+use lictor_runtime::console;
 
 /// `argv`: as `argv::normalise` returns it.
 pub(super) fn apply(argv: &[String]) {

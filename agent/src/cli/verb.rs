@@ -5,7 +5,7 @@ use super::terminal;
 use clap::ArgMatches;
 use lictor_base::cause::cause;
 use lictor_config::LogLevel;
-use lictor_runtime::telemetry::console;
+use lictor_runtime::console;
 use std::io::Write;
 use std::process::ExitCode;
 

@@ -12,7 +12,7 @@ use lictor_base::time::parse_duration;
 use lictor_config::Resolved;
 use lictor_config::dial::with_host;
 use lictor_pki::ServerTrust;
-use lictor_runtime::http::local::LocalApi;
+use lictor_runtime::serve::http::local::LocalApi;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::{Map, Value};

@@ -75,7 +75,7 @@ fn read(bytes: &[u8]) -> Result<Call, String> {
         request = request.header(name, value);
     }
     let (head, ()) = request.body(()).map_err(|error| error.to_string())?.into_parts();
-    let call = lictor_runtime::http::server::call(&head, None).ok_or("the query string does not parse")?;
+    let call = lictor_runtime::serve::http::server::call(&head, None).ok_or("the query string does not parse")?;
     assert_eq!(Params::parse_strict(&call.params.encode()).map(|again| again.encode()), Some(call.params.encode()));
     Ok(Call { body: Bytes::copy_from_slice(body), ..call })
 }

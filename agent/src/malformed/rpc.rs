@@ -14,7 +14,7 @@ use lictor_catalog::replication::{SharedChange, SharedVersion};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Index, KvCommand, Outcome};
 use lictor_core::unserved::Unserved;
-use lictor_runtime::rpc::{Frames, frame};
+use lictor_runtime::body::{Frames, frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;

@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use lictor_base::{escape, redact};
-use lictor_runtime::http::typed;
+use lictor_runtime::serve::http::typed;
 
 /// Text for a log or terminal. It counts as accepted if it needs no change.
 pub(super) fn logged(bytes: &[u8]) -> Verdict {

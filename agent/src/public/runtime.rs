@@ -23,7 +23,7 @@ pub mod clock {
 pub mod connect {
     pub use lictor_runtime::background::connect::{Founding, keep};
     pub mod leaves {
-        pub use lictor_runtime::compat::Leaves;
+        pub use lictor_runtime::driver::dispatch::Leaves;
     }
 }
 pub mod core {
@@ -43,13 +43,13 @@ pub mod dispatch {
 }
 pub mod dns {
     pub use lictor_api::cache::dns::DnsRows as Held;
-    pub use lictor_runtime::net::dns::{Rows, Staleness, settings};
+    pub use lictor_runtime::serve::dns::{Rows, Staleness, settings};
 }
 pub mod enrol {
     pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};
 }
 pub mod figures {
-    pub use lictor_runtime::telemetry::figures::{Figures, dump};
+    pub use lictor_runtime::serve::http::figures::{Figures, dump};
 }
 pub mod files {
     pub use lictor_runtime::storage::files::{Files, Kept};
@@ -58,16 +58,19 @@ pub mod follow {
     pub use lictor_runtime::background::follow::{ClientCache as Followed, restore, run, save};
 }
 pub mod gossip {
-    pub use lictor_runtime::net::gossip::{Answers, dial, receive, serve};
+    pub use lictor_runtime::driver::gossip::{Answers, dial};
+    pub use lictor_runtime::serve::gossip::{receive, serve};
 }
 pub mod guarded {
-    pub use lictor_runtime::http::guarded::Guarded;
+    pub use lictor_runtime::serve::http::guarded::Guarded;
 }
 pub mod handle {
-    pub use lictor_runtime::driver::handle::{Handle, time_until};
+    pub use lictor_runtime::handle::Handle;
+    pub use lictor_runtime::os::clock::time_until;
 }
 pub mod http {
-    pub use lictor_runtime::http::server::{Connections, serve_tcp, serve_unix};
+    pub use lictor_runtime::limits::connections::Connections;
+    pub use lictor_runtime::serve::http::server::{serve_tcp, serve_unix};
 }
 pub mod hub {
     pub use lictor_runtime::driver::hub::Hub;
@@ -85,7 +88,7 @@ pub mod limits {
     pub use lictor_runtime::os::limits::{OpenFiles, Refusal, become_another, is_reserved};
 }
 pub mod linger {
-    pub use lictor_runtime::http::linger::{DISCARD_MAX, DISCARD_TIME, close};
+    pub use lictor_runtime::net::linger::{DISCARD_MAX, DISCARD_TIME, close};
 }
 pub mod log {
     pub use lictor_runtime::telemetry::log::{SetLevel, start};
@@ -97,31 +100,33 @@ pub mod machine {
     pub use lictor_runtime::os::machine::{OwnMemory, host, own_memory};
 }
 pub mod mailbox {
-    pub use lictor_runtime::driver::mailbox::{Full, LANES, Lane, Mailbox};
+    pub use lictor_runtime::handle::mailbox::{Full, LANES, Lane, Mailbox};
 }
 pub mod manager {
-    pub use lictor_runtime::os::manager::{ready, reloaded, reloading, show_life, stopping};
+    pub use lictor_runtime::background::liveness::show_life;
+    pub use lictor_runtime::os::manager::{ready, reloaded, reloading, stopping};
 }
 pub mod mdns {
     pub use lictor_runtime::net::mdns::Neighbours;
 }
 pub mod meter {
-    pub use lictor_runtime::telemetry::meter::{Blocked, Event, Meter, run};
+    pub use lictor_runtime::background::metrics::run;
+    pub use lictor_runtime::telemetry::meter::{Blocked, Event, Meter};
 }
 pub mod monitor {
     pub use lictor_runtime::telemetry::monitor::{Crowded, Lines, Monitor, Tune};
 }
 pub mod page {
-    pub use lictor_runtime::http::page::{about, answer};
+    pub use lictor_runtime::serve::http::page::{about, answer};
 }
 pub mod pieces {
-    pub use lictor_runtime::http::pieces::{Piece, Pieces, Reader, Writer, read};
+    pub use lictor_runtime::body::pieces::{Piece, Pieces, Reader, Writer, read};
 }
 pub mod probe {
     pub use lictor_runtime::probe::Prober;
 }
 pub mod rates {
-    pub use lictor_runtime::http::rates::{Over, Rates};
+    pub use lictor_runtime::limits::rates::{Over, Rates};
 }
 pub mod records {
     pub use lictor_runtime::storage::records::{Records, Unreadable};
@@ -130,7 +135,7 @@ pub mod reload {
     pub use lictor_runtime::reload::{Configured, LOOK, Live, fingerprint};
 }
 pub mod rpc {
-    pub use lictor_runtime::rpc::{BadBody, Frames, frame, whole};
+    pub use lictor_runtime::body::{BadBody, Frames, frame, whole};
     pub mod client {
         pub use lictor_runtime::rpc::client::Client;
     }
@@ -138,17 +143,17 @@ pub mod rpc {
         pub use lictor_runtime::rpc::follow::Feed;
     }
     pub mod server {
-        pub use lictor_runtime::rpc::server::serve;
+        pub use lictor_runtime::serve::rpc::serve;
     }
 }
 pub mod silence {
-    pub use lictor_runtime::http::silence::unless_silent;
+    pub use lictor_runtime::net::silence::unless_silent;
 }
 pub mod sockets {
     pub use lictor_runtime::net::sockets::{BindError, Sockets};
 }
 pub mod statsd {
-    pub use lictor_runtime::telemetry::statsd::run;
+    pub use lictor_runtime::background::statsd::run;
 }
 pub mod syslog {
     pub use lictor_runtime::telemetry::syslog::{SOCKET, Sender};
@@ -160,10 +165,11 @@ pub mod tokens {
     pub use lictor_runtime::storage::tokens::Kept;
 }
 pub mod typed {
-    pub use lictor_runtime::http::typed::AsTyped;
+    pub use lictor_runtime::serve::http::typed::AsTyped;
 }
 pub mod watch {
-    pub use lictor_runtime::http::watch::{Crowded, Events, Streams, open};
+    pub use lictor_runtime::driver::streams::{Crowded, Streams};
+    pub use lictor_runtime::serve::http::watch::{Events, open};
 }
 pub mod world {
     pub use lictor_runtime::driver::world::World;

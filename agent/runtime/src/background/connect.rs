@@ -2,8 +2,8 @@
 //! catalog, and certificates for services, whose private keys never leave the agent that was asked for them.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::net::vault::blocking;
 use crate::os::clock;
+use crate::os::task::blocking;
 use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
 use lictor_api::host::Host as _;

@@ -1,4 +1,4 @@
-//! Runs the tasks of [`lictor_api::tasks`], with the files and keys that they need.
+//! Runs the tasks of [`lictor_api::tasks`], with the files and keys that they need, and the loops that report on the agent.
 
 pub mod acl;
 pub mod conditions;
@@ -6,3 +6,6 @@ pub mod connect;
 pub mod dependencies;
 pub mod enrol;
 pub mod follow;
+pub mod liveness;
+pub mod metrics;
+pub mod statsd;

@@ -1,7 +1,7 @@
 //! The agent's single thread: takes events in turns, steps the agent, and carries out its effects.
 
-use super::handle::Handle;
 use super::world::World;
+use crate::handle::Handle;
 use crate::os::clock;
 use crate::telemetry::meter::Event;
 use lictor_core::agent::{Agent, TURN_INTERVAL_MAX};

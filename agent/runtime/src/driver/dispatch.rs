@@ -3,23 +3,23 @@
 mod backup;
 
 use super::audit::AuditRecord;
-use crate::background::dependencies::Dependencies;
-use crate::compat::Leaves;
-use crate::driver::handle::{Handle, time_until};
-use crate::driver::hub::Hub;
-use crate::http::quota::{self, AnonymousQuota, Exhausted, Permit};
-use crate::http::rates::{Over, Rates};
-use crate::http::watch::Streams;
+use super::hub::Hub;
+use super::streams::Streams;
+use crate::handle::Handle;
+use crate::limits::quota::{self, AnonymousQuota, Exhausted, Permit};
+use crate::limits::rates::{Over, Rates};
 use crate::net::join;
 use crate::net::mdns::Neighbours;
-use crate::os::{clock, machine};
+use crate::os::clock::{self, time_until};
+use crate::os::machine;
+use crate::os::throttle::throttled;
 use crate::rpc::client::Client;
+use crate::rpc::subscription;
 use crate::storage::datadir;
 use crate::storage::tokens::Kept;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::{Event, Meter};
 use crate::telemetry::monitor::Monitor;
-use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
 use lictor_api::acl::{ANYONE, Speakers};
 use lictor_api::authorize::{self, By};
@@ -36,6 +36,8 @@ use lictor_api::rpc::views::IDENTIFY;
 use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_api::state::State;
 use lictor_api::state::cache::{CachedRows, ClientCache};
+use lictor_api::tasks::dependencies::Dependencies;
+use lictor_api::tasks::subscription::Subscriber;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -57,6 +59,10 @@ use uuid::Uuid;
 
 /// Where clients wait for the instances of a service.
 const WATCHED: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
+
+/// The certificates of services that an agent has cached.
+#[derive(Debug, Default)]
+pub struct Leaves(());
 
 /// Everything a call may need.
 #[derive(Debug)]
@@ -294,6 +300,14 @@ impl Dispatcher {
 impl ClusterMember for Dispatcher {
     fn cluster(&self) -> Option<Uuid> {
         self.client.cluster()
+    }
+}
+
+impl Subscriber for Dispatcher {
+    type Stream = subscription::Stream;
+
+    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Self::Stream>, Failed> {
+        self.client.subscribe(server, token).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! The thread that owns the hub, and the handle to it.
 
-use crate::driver::handle::Handle;
-use crate::http::budget::Budget;
+use crate::handle::Handle;
+use crate::limits::budget::Budget;
 use crate::os::clock;
 use crate::telemetry::meter::{Event, Meter};
 use lictor_api::call::Read;

@@ -1,9 +1,9 @@
-//! Drives the state machine and the request path: their threads, queues and handles.
+//! Drives the state machine and the request path: their threads, their effects, and the I/O behind `lictor_api`'s `Host`.
 
 mod audit;
 pub mod core;
 pub mod dispatch;
-pub mod handle;
+pub mod gossip;
 pub mod hub;
-pub mod mailbox;
+pub mod streams;
 pub mod world;

@@ -2,13 +2,14 @@
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
 use super::dispatch::Dispatcher;
-use super::handle::Handle;
+use super::gossip::{self, Answers, Pool};
 use super::hub::Hub;
-use super::mailbox::Lane;
-use crate::net::claims;
-use crate::net::gossip::{self, Answers};
+use crate::handle::Handle;
+use crate::handle::mailbox::Lane;
+use crate::net;
 use crate::os::{clock, task};
 use crate::probe::Prober;
+use crate::rpc::claims;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
 use crate::storage::peers::Peers;
@@ -22,7 +23,7 @@ use lictor_api::{forward, hub, rpc};
 use lictor_catalog::{Command, Store};
 use lictor_consensus::News;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
-use lictor_core::effect::{Effect, Ending, Job, ServerClaim};
+use lictor_core::effect::{Effect, Ending, Job, ServerClaim, WanEffect};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
@@ -60,7 +61,7 @@ impl World {
     pub fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Packet { to, bytes } => {
-                gossip::send(&self.packets, &bytes, to);
+                net::gossip::send(&self.packets, &bytes, to);
                 self.handle.meter.count(Figure::UdpSent, bytes.len());
             }
             Effect::Dial { to, dial, body } => {
@@ -122,12 +123,26 @@ impl World {
             Effect::Conditions(found) => {
                 self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
             }
-            Effect::Wan(effect) => {
-                if let Some(port) = self.handle.wan.get() {
-                    port.carry_out(effect, self);
+            Effect::Wan(effect) => self.carry_out_wan(effect),
+            Effect::Exit(ending) => drop(self.endings.send(ending)),
+        }
+    }
+
+    fn carry_out_wan(&self, effect: WanEffect) {
+        let Some(socket) = self.handle.wan_socket.get() else { return };
+        match effect {
+            WanEffect::Packet { to, bytes } => net::gossip::send(socket, &bytes, to),
+            WanEffect::Dial { to, dial, body } => {
+                task::spawn(gossip::dial_in(Pool::Wan, to, dial, body, Arc::clone(&self.handle)));
+            }
+            WanEffect::Response { ticket, body } => self.answers.give(ticket, body),
+            WanEffect::Publish(view) => {
+                let own = &self.handle.facts.config.datacenter;
+                if self.dispatcher.state.federation().publish(Arc::clone(&view), own, clock::now()) {
+                    self.handle.leadership.send_modify(|changes| *changes += 1);
+                    self.files.keep_wan_peers(view.remote_servers(own).cloned().collect());
                 }
             }
-            Effect::Exit(ending) => drop(self.endings.send(ending)),
         }
     }
 

@@ -1,69 +1,9 @@
-//! The agent's own address: waits for it at the start, and notices its loss.
+//! Notices when the machine lacks one of the agent's own addresses.
 
-use super::mdns::Neighbours;
-use super::{dial, join};
-use crate::os::clock;
-use crate::reload::Configured;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::facts::Facts;
 use lictor_config::{Addresses, HttpAddr, Resolved};
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
-use std::sync::Arc;
-use std::time::Duration;
-use uuid::Uuid;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the members are looked up, and the wait is logged.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
-
-/// Returns the configuration once its advertised address is one that the other members can reach.
-pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> Result<Resolved, String> {
-    let start = clock::now();
-    let mut rejected = None;
-    loop {
-        let address = config.addresses.advertise;
-        let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
-        let Some(current) = is_doubtful.then(|| sources.detect_address()).flatten() else { return Ok(config) };
-        config = current?;
-        let address = config.addresses.advertise;
-        if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
-            // The name server may come with DHCP too.
-            let is_overdue = || address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL;
-            if is_usable(&config).await.unwrap_or_else(|| !address.is_loopback() && is_overdue()) {
-                return Ok(config);
-            }
-            tracing::warn!(
-                "waiting for a network address: this agent joins other machines, which cannot reach it at {address}; \
-                 to start at once, set bind_addr or advertise_addr"
-            );
-            rejected = Some((address, clock::now()));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// `None` if the members cannot be looked up.
-async fn is_usable(config: &Resolved) -> Option<bool> {
-    let address = config.addresses.advertise;
-    let mut names = config.join.names();
-    names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
-    let members = if names.is_empty() {
-        config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
-    } else {
-        let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
-        join::resolve_configured(&names, &facts, &Neighbours::default()).await.ok()?
-    };
-    if address.is_loopback() {
-        return Some(members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified()));
-    }
-    // A router may assign the IPv6 address long before DHCP assigns the one that is needed.
-    Some(
-        address.is_ipv4()
-            || members.is_empty()
-            || members.iter().any(|member| member.is_ipv6() || dial::udp(*member).is_ok()),
-    )
-}
 
 /// The agent's addresses that the machine has now. One behind NAT is not among them.
 pub(crate) fn own(config: &Resolved) -> Vec<IpAddr> {

@@ -99,7 +99,7 @@ impl Neighbours {
         let events = daemon.browse(&wanted.service)?;
         let until = crate::os::clock::now() + wanted.timeout;
         let own = SocketAddr::new(facts.config.addresses.advertise, facts.config.ports.serf_lan);
-        while let Ok(event) = events.recv_timeout(crate::driver::handle::time_until(until)) {
+        while let Ok(event) = events.recv_timeout(crate::os::clock::time_until(until)) {
             let ServiceEvent::ServiceResolved(agent) = event else { continue };
             let elsewhere = agent.get_property_val_str(DATACENTER).is_some_and(|name| name != facts.config.datacenter);
             if !elsewhere {

@@ -1,16 +1,12 @@
-//! Sockets for gossip and DNS, and the discovery of other agents.
+//! Sockets, outgoing connections, and the look-up of hosts and other agents.
 
 pub(crate) mod address;
-pub(crate) mod claims;
-pub(crate) mod consul;
 pub mod dial;
-pub mod dns;
 pub mod gossip;
-pub(crate) mod issuers;
 pub mod join;
+pub mod linger;
 pub mod listener;
 pub(crate) mod lookup;
 pub mod mdns;
+pub mod silence;
 pub mod sockets;
-pub(crate) mod vault;
-pub(crate) mod wan;

@@ -2,7 +2,7 @@
 
 use lictor_base::time::Instant;
 use nix::time::{ClockId, clock_gettime};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Now, on the clock that keeps running while the machine is suspended: a lease must expire even then.
 pub fn now() -> Instant {
@@ -26,4 +26,9 @@ pub fn unix_ms_at_zero() -> u64 {
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]
 pub fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// The time left until the deadline.
+pub fn time_until(deadline: Instant) -> Duration {
+    deadline.since(now())
 }

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 pub fn run() -> Option<ExitCode> {
     #[cfg(target_os = "linux")]
     if std::process::id() == 1 {
-        use {crate::telemetry::console, lictor_config::LogLevel};
+        use {crate::console, lictor_config::LogLevel};
         let warn = |error: &std::io::Error| console::write(LogLevel::Warn, &format!("orphans are not reaped: {error}"));
         return linux::run().inspect_err(warn).ok();
     }

@@ -1,7 +1,7 @@
 //! What the system denies the agent: open files, processes, threads, memory.
 
 use super::clock;
-use crate::telemetry::throttle::Throttle;
+use super::throttle::Throttle;
 use nix::errno::Errno;
 use std::error::Error;
 use std::io;

@@ -6,7 +6,7 @@
 //! the limit and then execs the program.
 
 use super::lack::Seldom;
-use crate::telemetry::console;
+use crate::console;
 use lictor_base::cause::cause;
 use lictor_config::LogLevel;
 use rlimit::Resource;

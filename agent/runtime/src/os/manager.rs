@@ -1,14 +1,9 @@
 //! Reports the state of this process to a service manager such as systemd (`Type=notify`), if one asks for it.
 
-use super::clock;
-use crate::driver::handle::Handle;
-use lictor_api::call::Act;
-use lictor_core::effect::Answer;
 use sd_notify::NotifyState;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -107,13 +102,11 @@ pub fn stopping() {
     tell(&[NotifyState::Stopping]);
 }
 
-/// Notifies the watchdog as long as the agent's thread makes progress. Returns at once when there is no watchdog.
-pub async fn show_life(handle: Arc<Handle>) {
-    let Some(limit) = sd_notify::watchdog_enabled() else { return };
-    loop {
-        tokio::time::sleep(limit / 3).await;
-        if handle.act(Act::Turn, clock::now() + limit).await == Answer::Done {
-            tell(&[NotifyState::Watchdog]);
-        }
-    }
+/// How often the manager must hear of the agent; `None` without a watchdog.
+pub(crate) fn watchdog_timeout() -> Option<Duration> {
+    sd_notify::watchdog_enabled()
+}
+
+pub(crate) fn notify_watchdog() {
+    tell(&[NotifyState::Watchdog]);
 }

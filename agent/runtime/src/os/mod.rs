@@ -9,4 +9,5 @@ pub mod manager;
 pub mod process;
 pub mod signals;
 pub(crate) mod task;
+pub(crate) mod throttle;
 pub mod watchdog;

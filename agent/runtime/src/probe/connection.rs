@@ -1,6 +1,6 @@
 //! The HTTP connection of a check. The check's task drives it, since a task of its own would cost more than most requests.
 
-use crate::http::HEADERS_MAX;
+use crate::limits::HEADERS_MAX;
 use crate::os::task;
 use crate::tls::Stream;
 use bytes::Bytes;

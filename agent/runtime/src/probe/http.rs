@@ -3,7 +3,7 @@
 use super::connection::{Connection, Failure, HEADER_LIST_MAX};
 use super::pool::{ClearGuard, LIFETIME, Target};
 use super::{Execution, failed, refusal};
-use crate::http::HEADERS_MAX;
+use crate::limits::HEADERS_MAX;
 use crate::net::dial;
 use crate::net::lookup::ReqwestResolver;
 use crate::os::clock;

@@ -3,14 +3,14 @@
 
 use super::batch::Batches;
 use super::lines::{CALLS_MAX, Class, Lines, Link};
-use super::pacing::{self, Pacer};
 use super::revocable::RevocableStream;
-use super::{Frames, frame, read_into, whole};
-use crate::driver::handle::Handle;
-use crate::driver::mailbox::Lane;
-use crate::http::budget::Budget;
-use crate::http::pieces::Pieces;
-use crate::http::slices::SLICE_MAX;
+use crate::body::pieces::Pieces;
+use crate::body::slices::SLICE_MAX;
+use crate::body::{Frames, frame, read_into, whole};
+use crate::handle::Handle;
+use crate::handle::mailbox::Lane;
+use crate::limits::budget::Budget;
+use crate::limits::pacing::{self, Pacer};
 use crate::os::{clock, task};
 use crate::tls::{self, Tls};
 use arc_swap::ArcSwap;

@@ -2,6 +2,7 @@
 //! broken connection is forgotten, and the next call opens another.
 
 use super::client::Sender;
+use crate::limits::pacing::Pacer;
 use lictor_api::rpc::{Failed, Paths};
 use lictor_base::sync::lock;
 use std::collections::HashMap;
@@ -38,7 +39,7 @@ pub(super) struct Link {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
     /// Only to another datacenter.
-    pub(super) pacer: Option<super::pacing::Pacer>,
+    pub(super) pacer: Option<Pacer>,
 }
 
 /// A connection, or the attempt to open one. Each call holds a reference until it is answered, so the references count

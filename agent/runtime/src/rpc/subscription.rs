@@ -1,23 +1,16 @@
 //! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
 //! The client's first frame is its token.
 
-use super::client::{Envelopes, Part, post, refusal};
+use super::client::{Client, Envelopes, Part, post, refusal};
 use super::follow::{self, Feed, FeedAdapter};
 use super::lines::{Class, Link};
-use super::{BadBody, Frames, frame};
-use crate::driver::dispatch::Dispatcher;
-use crate::http::pieces::{Piece, Pieces};
-use crate::os::task;
-use bytes::Bytes;
+use crate::body::{Frames, frame};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::cache::views;
-use lictor_api::rpc::views::{Content, Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, Update};
+use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed};
-use lictor_api::tasks::subscription::Subscriber;
 use lictor_catalog::Store;
-use lictor_core::view::View;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
@@ -25,10 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};
 
-/// Maximum size of a client's frame, in bytes: a token, or a name.
-const REQUEST_MAX: usize = 1100;
 /// Maximum number of queued frames in each direction.
-const QUEUE: usize = 16;
+pub(crate) const QUEUE: usize = 16;
 /// Maximum time until a server accepts the stream or a frame.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -86,17 +77,16 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
 
     fn buffered(&self) -> usize {
         match self {
-            Self::Subscribe(stream) => stream.responses.buffer.len(),
+            Self::Subscribe(stream) => stream.responses.buffered(),
             Self::Follow(_) => 0,
         }
     }
 }
 
-impl Subscriber for Dispatcher {
-    type Stream = Stream;
-
-    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let link = self.client.connect_local(server, Class::Subscription).await?;
+impl Client {
+    /// `None` if the server's release has no subscriptions.
+    pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
+        let link = self.connect_local(server, Class::Subscription).await?;
         let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| link.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
@@ -106,45 +96,4 @@ impl Subscriber for Dispatcher {
             None
         })
     }
-}
-
-pub(super) struct ServerEnd {
-    requests: Frames<Incoming>,
-    responses: Sender<Piece>,
-}
-
-impl ServerEnd {
-    /// Returns the stream, the client's token, and the body of the response.
-    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, Pieces), BadBody> {
-        let mut requests = Frames::new(body, REQUEST_MAX);
-        let token = rpc::decode(&requests.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
-        let (responses, queue) = mpsc::channel(QUEUE);
-        Ok((Self { requests, responses }, token, Pieces::fed(queue)))
-    }
-}
-
-impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
-    async fn send(&mut self, message: Bytes) -> Result<(), Failed> {
-        self.responses.send(Ok(Some(frame(&message)))).await.or(Err(Failed::Lost))
-    }
-
-    async fn receive(&mut self) -> Result<T, Failed> {
-        rpc::decode(&self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?).or(Err(Failed::Lost))
-    }
-}
-
-/// Serves a subscription in a task of its own, and returns the body of the response.
-pub(super) async fn serve(
-    body: Incoming,
-    format: views::Format,
-    heartbeat: impl Fn(&View) -> Content + Send + 'static,
-    dispatcher: &Arc<Dispatcher>,
-) -> Result<Pieces, BadBody> {
-    let (stream, token, response) = ServerEnd::accept(body).await?;
-    let dispatcher = Arc::clone(dispatcher);
-    // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
-    task::spawn(tokio::task::unconstrained(async move {
-        views::subscription(&*dispatcher, &token, format, heartbeat, stream).await
-    }));
-    Ok(response)
 }

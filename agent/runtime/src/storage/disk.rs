@@ -3,8 +3,8 @@
 //! When the disk is full, the batches stay queued and unacknowledged while the store is closed and reopened, and are
 //! then written again. A failed sync is never retried: the agent stops.
 
-use crate::driver::handle::Handle;
-use crate::driver::mailbox::Lane;
+use crate::handle::Handle;
+use crate::handle::mailbox::Lane;
 use crate::os::clock;
 use crate::telemetry::meter::Event as Figure;
 use lictor_base::time::Instant;

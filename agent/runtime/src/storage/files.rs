@@ -3,9 +3,9 @@
 
 use super::peers::{Peers, Writer};
 use super::records::Records;
-use crate::driver::handle::{Handle, time_until};
-use crate::driver::mailbox::Lane;
-use crate::os::clock;
+use crate::handle::Handle;
+use crate::handle::mailbox::Lane;
+use crate::os::clock::{self, time_until};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::event::Event;

@@ -1,10 +1,10 @@
 //! The audit log: a line of JSON for each request of a client, with who made it and how it ended. It holds no secret: tokens
 //! are named by their accessors, and parameters and bodies are left out.
 
-use super::log;
 use super::log_file::LogFile;
-use super::throttle::throttled;
+use crate::console::format;
 use crate::os::clock;
+use crate::os::throttle::throttled;
 use lictor_api::acl::{Speaker, Stranger, Who};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
@@ -105,7 +105,7 @@ impl Audit {
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
         let time = rfc3339(clock::unix_ms());
         let method = method.as_str();
-        let path = log::truncated(path.to_owned());
+        let path = format::truncated(path.to_owned());
         Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
     }
 }

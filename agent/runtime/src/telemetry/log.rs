@@ -1,18 +1,17 @@
-//! Log lines in Consul's format: `<RFC 3339> [INFO]  module: message: key=value`.
+//! Starts the log, with its levels and its destinations: standard output, files, syslog and the monitor.
 
 use super::log_file::LogFile;
 use super::monitor::{Ear, Monitor};
-use super::{console, syslog};
+use super::syslog;
+use crate::console::{self, format};
 use lictor_base::cause::cause;
-use lictor_base::{escape, redact};
 use lictor_config::{LogConfig, LogLevel};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use tracing::{Event, Level, Subscriber, field};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -20,51 +19,8 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, reload};
 
-/// Maximum length of a message or field in bytes.
-const FIELD_MAX: usize = 4 << 10;
-
 struct Lines {
     json: bool,
-}
-
-/// Collects an event's message and its other fields.
-#[derive(Default)]
-struct Fields {
-    message: String,
-    rest: Vec<(&'static str, String)>,
-}
-
-impl field::Visit for Fields {
-    fn record_str(&mut self, field: &field::Field, value: &str) {
-        let value = truncated(redact::urls(value));
-        match field.name() {
-            "message" => self.message = value,
-            name => self.rest.push((name, value)),
-        }
-    }
-
-    fn record_debug(&mut self, field: &field::Field, value: &dyn fmt::Debug) {
-        self.record_str(field, &format!("{value:?}"));
-    }
-}
-
-/// Cuts a text that is too long for a log.
-pub(crate) fn truncated(mut text: String) -> String {
-    if text.len() > FIELD_MAX {
-        text.truncate((0..=FIELD_MAX).rfind(|&end| text.is_char_boundary(end)).unwrap_or_default());
-        text.push_str("...");
-    }
-    text
-}
-
-pub(crate) fn level(event: &Event<'_>) -> LogLevel {
-    match *event.metadata().level() {
-        Level::TRACE => LogLevel::Trace,
-        Level::DEBUG => LogLevel::Debug,
-        Level::INFO => LogLevel::Info,
-        Level::WARN => LogLevel::Warn,
-        Level::ERROR => LogLevel::Error,
-    }
 }
 
 const fn threshold(level: LogLevel) -> Level {
@@ -77,73 +33,14 @@ const fn threshold(level: LogLevel) -> Level {
     }
 }
 
-/// The module that a line names. Scripts filter by it, so it does not follow the crates: `lictor_core::server::role` is
-/// `agent.server`.
-fn module(target: &str) -> String {
-    let mut parts = target.split("::");
-    let first = parts.next().unwrap_or_default();
-    match (first.strip_prefix("lictor_").unwrap_or(first), parts.next()) {
-        (name @ ("gossip" | "consensus" | "local" | "config" | "runtime" | "mesh" | "xds"), _)
-        | ("base" | "core" | "api", Some(name)) => {
-            format!("agent.{name}")
-        }
-        (name, Some(second)) => format!("{name}.{second}"),
-        (name, None) => name.to_owned(),
-    }
-}
-
 impl<S, N> FormatEvent<S, N> for Lines
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        writer.write_str(&line(event, self.json))
+        writer.write_str(&format::line(event, self.json))
     }
-}
-
-/// An event as one line, with a newline.
-pub(crate) fn line(event: &Event<'_>, json: bool) -> String {
-    let mut fields = Fields::default();
-    event.record(&mut fields);
-    compose(json, level(event), &module(event.metadata().target()), fields)
-}
-
-/// A line of the monitor itself, formatted as if it had been logged.
-pub(crate) fn own_line(json: bool, message: &str) -> String {
-    compose(json, LogLevel::Warn, "agent.monitor", Fields { message: message.to_owned(), rest: Vec::new() })
-}
-
-/// A message as a line of JSON, formatted as if it had been logged.
-pub(super) fn json_line(level: LogLevel, message: &str) -> String {
-    compose(true, level, "agent", Fields { message: redact::urls(message), rest: Vec::new() })
-}
-
-fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String {
-    let mut time = String::new();
-    // A line without its time is better than none.
-    let _ = SystemTime.format_time(&mut Writer::new(&mut time));
-    if json {
-        let mut object = serde_json::Map::new();
-        let mut set = |key: &str, value: String| object.insert(key.to_owned(), value.into());
-        set("@level", level.name().to_lowercase());
-        set("@message", fields.message);
-        set("@module", module.to_owned());
-        set("@timestamp", time);
-        for (key, value) in fields.rest {
-            set(key, value);
-        }
-        return escape::line(&serde_json::Value::Object(object).to_string()) + "\n";
-    }
-    let level = format!("[{}]", level.name());
-    let mut line = format!("{time} {level:<7} {module}: {}", fields.message);
-    if !fields.rest.is_empty() {
-        line.push(':');
-    }
-    for (key, value) in fields.rest {
-        let _ = write!(line, " {key}={value}");
-    }
-    escape::line(&line) + "\n"
 }
 
 /// The log's targets. Libraries log only warnings and errors.
@@ -234,7 +131,7 @@ mod tests {
             ("lictor_local::state", "agent.local"),
             (module_path!(), "agent.runtime"),
         ] {
-            assert_eq!(module(target), name);
+            assert_eq!(format::module(target), name);
             assert!(targets(LogLevel::Debug).would_enable(target, &Level::DEBUG), "{target}");
         }
     }

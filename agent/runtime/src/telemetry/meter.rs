@@ -12,7 +12,7 @@ use lictor_api::http::autopilot::Tally;
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
-use lictor_base::metrics::{Counts, INTERVAL, Report, Row, Sample};
+use lictor_base::metrics::{Counts, Report, Row, Sample};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::view::{CONSUL_LEVEL, View};
@@ -291,7 +291,7 @@ impl Meter {
     }
 
     /// On the leader: records the time since it heard from each other server.
-    fn heard(&self, view: &View) {
+    pub(crate) fn heard(&self, view: &View) {
         let others = view.servers.iter().filter(|server| view.leading && !server.leader);
         let spans = others.filter_map(|server| server.health?.last_contact);
         spans.for_each(|span| self.took(Event::LastContact, span));
@@ -492,23 +492,6 @@ fn rows(begun_ms: u64, figures: &[Sample], counts: Counts) -> Report {
 /// `/v1/kv/{key}` is `v1.kv._`, as Consul labels it.
 fn path(route: &Route) -> String {
     route.pattern.path("_").trim_start_matches('/').replace('/', ".")
-}
-
-/// Records the other servers' contact times each second, and ends an interval whenever the wall clock passes a multiple
-/// of ten seconds, until the task is dropped.
-pub async fn run(handle: Arc<crate::driver::handle::Handle>) {
-    const SECOND: u64 = 1000;
-    let length = u64::try_from(INTERVAL.as_millis()).unwrap_or(u64::MAX);
-    let step = if handle.facts.config.server { SECOND } else { length };
-    let mut current = clock::unix_ms() / length;
-    loop {
-        tokio::time::sleep(Duration::from_millis(step - clock::unix_ms() % step)).await;
-        handle.meter.heard(&handle.view.load());
-        let next = clock::unix_ms() / length;
-        if std::mem::replace(&mut current, next) != next {
-            handle.meter.turn(next * length);
-        }
-    }
 }
 
 /// Those of other datacenters and of monitors.

@@ -3,7 +3,7 @@
 //! Each listener has its own queue, bounded in bytes: one that reads slower than the log is written loses lines, and
 //! learns how many. While there are no listeners, nothing is formatted.
 
-use super::log;
+use crate::console::format;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use lictor_base::sync::lock;
@@ -81,7 +81,7 @@ impl Listener {
         if queue.lost > 0 {
             let message =
                 format!("{} lines of the log were lost here: this client reads slower than it is written", queue.lost);
-            text += &log::own_line(self.json, &message);
+            text += &format::own_line(self.json, &message);
         }
         text
     }
@@ -168,7 +168,7 @@ pub(crate) struct Ear(pub(crate) Arc<Monitor>);
 
 impl<S: Subscriber> Layer<S> for Ear {
     fn on_event(&self, event: &Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
-        self.0.hear(log::level(event), |json| log::line(event, json));
+        self.0.hear(format::level(event), |json| format::line(event, json));
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A syslog that does not read must not stop the agent. Lines are dropped then, and their number is reported later.
 
-use super::log;
+use crate::console::format;
 use lictor_base::sync::lock;
 use lictor_config::{LogLevel, Syslog};
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -126,7 +126,7 @@ impl Sender {
 
 impl<S: Subscriber> Layer<S> for Sender {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        self.send(log::level(event), &log::line(event, false));
+        self.send(format::level(event), &format::line(event, false));
     }
 }
 

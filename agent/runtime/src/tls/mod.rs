@@ -12,11 +12,10 @@ pub use files::{TlsError, files_below, identity};
 
 pub(crate) use files::expires_soon;
 
-use crate::http::linger;
-use crate::net::dial;
+use crate::limits::pacing;
+use crate::net::{dial, linger};
 use crate::os::clock;
-use crate::rpc::pacing;
-use crate::telemetry::throttle::throttled;
+use crate::os::throttle::throttled;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::{Found, Own};

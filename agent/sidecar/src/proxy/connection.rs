@@ -16,7 +16,7 @@ use hyper::body::SizeHint;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use lictor_runtime::http::HEADERS_MAX;
+use lictor_runtime::limits::HEADERS_MAX;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;

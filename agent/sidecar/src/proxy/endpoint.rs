@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_runtime::http::HEADERS_MAX;
+use lictor_runtime::limits::HEADERS_MAX;
 use lictor_runtime::net::dial;
 use lictor_runtime::os::clock;
 use socket2::{SockRef, TcpKeepalive};

@@ -13,7 +13,7 @@ use error::failure;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;
-use lictor_runtime::http::local::LocalApi;
+use lictor_runtime::serve::http::local::LocalApi;
 use options::renamed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 //! step through the log. Both work on every agent; only bytes and commands travel between them.
 
 use super::Dispatcher;
-use crate::http::pieces::{self, Pieces};
+use crate::body::pieces::{self, Pieces};
 use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};

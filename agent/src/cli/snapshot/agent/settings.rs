@@ -8,7 +8,7 @@ use lictor_base::cause::cause;
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use lictor_config::{ConfigError, LogConfig, LogLevel, Rotation, Syslog};
-use lictor_runtime::telemetry::console;
+use lictor_runtime::console;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,0 +1,214 @@
+//! Access to the agent's thread from everywhere else: reads its published views, and sends it requests.
+//!
+//! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
+
+pub mod mailbox;
+
+use self::mailbox::{Lane, Mailbox};
+use crate::os::clock::{self, time_until};
+use crate::telemetry::meter::{self, Meter};
+use crate::tls::Tls;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use lictor_api::acl::ANYONE;
+use lictor_api::call::Act;
+use lictor_api::http::Context;
+use lictor_base::metrics::Telemetry;
+use lictor_base::sync::lock;
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, SessionCommand};
+use lictor_config::facts::Facts;
+use lictor_core::effect::{Answer, Ticket};
+use lictor_core::event::{Event, WanEvent};
+use lictor_core::owned::Settings;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::{LocalView, View};
+use lictor_gossip::Key;
+use std::collections::HashMap;
+use std::net::UdpSocket;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use tokio::sync::{oneshot, watch};
+
+/// Callers that wait for an answer, by ticket.
+type Waiting = HashMap<Ticket, oneshot::Sender<Answer>>;
+
+/// State shared between the agent's thread and its callers.
+#[derive(Debug)]
+pub struct Handle {
+    pub facts: Arc<Facts>,
+    pub mailbox: Mailbox,
+    pub view: ArcSwap<View>,
+    pub local: ArcSwap<LocalView>,
+    pub meter: Meter,
+    /// How metrics are named, and which are shown.
+    pub telemetry: ArcSwap<Telemetry>,
+    /// Rises whenever leader, epoch, readiness or the living servers change, so that held calls are retried.
+    pub leadership: watch::Sender<u64>,
+    /// The key that seals gossip.
+    pub gossip_key: ArcSwapOption<Key>,
+    /// The TLS configuration with which members are confirmed as servers.
+    pub(crate) probe_tls: ArcSwapOption<Tls>,
+    /// Sends the packets of a server's WAN pool.
+    pub(crate) wan_socket: OnceLock<UdpSocket>,
+    /// Rises with every applied index, for reads that wait for their read index.
+    pub applied: watch::Sender<u64>,
+    /// Signals that the agent is about to stop.
+    pub(crate) stopping: watch::Sender<()>,
+    /// Has a receiver for each write and each forwarded request that a stop waits for.
+    pub(crate) in_flight: watch::Sender<()>,
+    /// Set by a leave without `rejoin_after_leave`. Held while a list of peers is written.
+    pub(crate) has_forgotten_peers: Mutex<bool>,
+    tickets: AtomicU64,
+    waiting: Mutex<Waiting>,
+}
+
+impl Handle {
+    /// Reads something out of the agent's present state.
+    pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
+        let view = self.view.load_full();
+        let local = self.local.load_full();
+        let now = clock::now();
+        let unix_ms = clock::unix_ms();
+        read(&Context { view: &view, local: &local, facts: &self.facts, now, unix_ms, speaker: &ANYONE })
+    }
+
+    pub fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {
+        Self {
+            telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
+            probe_tls: ArcSwapOption::empty(),
+            wan_socket: OnceLock::new(),
+            gossip_key: ArcSwapOption::new(facts.config.encrypt.clone().map(Arc::new)),
+            facts,
+            mailbox: Mailbox::default(),
+            view: ArcSwap::from_pointee(View { heard: clock::now(), ..View::default() }),
+            local: ArcSwap::new(local),
+            meter: Meter::default(),
+            leadership: watch::Sender::new(0),
+            applied: watch::Sender::new(0),
+            stopping: watch::Sender::new(()),
+            in_flight: watch::Sender::new(()),
+            has_forgotten_peers: Mutex::new(false),
+            tickets: AtomicU64::new(1),
+            waiting: Mutex::default(),
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        lock(&self.waiting)
+    }
+
+    /// Shows a local view to readers, unless they have a newer one. The agent's thread does it, and the hub's before it
+    /// answers from that view: the client's next read must not show an older one.
+    pub fn show_local(&self, local: &Arc<LocalView>) {
+        self.local.rcu(|shown| Arc::clone(if shown.version < local.version { local } else { shown }));
+    }
+
+    /// A new, unique ticket.
+    pub fn ticket(&self) -> Ticket {
+        self.tickets.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Sends an answer to the caller that waits under the ticket, if it still does.
+    pub fn answer(&self, ticket: Ticket, answer: Answer) {
+        let asker = self.waiting().remove(&ticket);
+        if let Some(asker) = asker {
+            let _ = asker.send(answer);
+        }
+    }
+
+    async fn ask(&self, deadline: Instant, event: impl FnOnce(Ticket) -> Event) -> Answer {
+        let ticket = self.ticket();
+        let (sender, answer) = oneshot::channel();
+        self.waiting().insert(ticket, sender);
+        let guard = Forget { handle: self, ticket };
+        if self.mailbox.push(Lane::Calls, event(ticket)).is_err() {
+            return Answer::Unserved(Unserved::Busy);
+        }
+        let answered = tokio::time::timeout(time_until(deadline), answer).await;
+        drop(guard);
+        match answered {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) | Err(_) => Answer::Unknown,
+        }
+    }
+
+    /// Leaves the cluster, and returns only once the agent has drained: clients expect it to be gone after that.
+    pub(crate) async fn leave(&self, deadline: Instant) -> Answer {
+        let mut stopping = self.stopping.subscribe();
+        let answer = self.act(Act::Leave, deadline).await;
+        if answer == Answer::Done {
+            let _ = stopping.changed().await;
+        }
+        answer
+    }
+
+    /// Proposes a command on this server.
+    pub async fn write(&self, command: Command, deadline: Instant) -> Answer {
+        let kind = match &command {
+            Command::Register(_) => Some(meter::Event::CatalogRegister),
+            Command::Deregister(_) => Some(meter::Event::CatalogDeregister),
+            Command::Kv(_) | Command::Fenced(..) => Some(meter::Event::KvApply),
+            Command::Txn(_) => Some(meter::Event::TxnApply),
+            Command::Session(SessionCommand::Renew(_)) => Some(meter::Event::SessionRenew),
+            Command::Session(_) => Some(meter::Event::SessionApply),
+            Command::Prepared(_) => Some(meter::Event::PreparedApply),
+            _ => None,
+        };
+        let _in_flight = self.in_flight.subscribe();
+        self.meter.count(meter::Event::RaftApply, 1);
+        let begun = clock::now();
+        let answer = self.ask(deadline, |ticket| Event::Write { ticket, command }).await;
+        let took = clock::now().since(begun);
+        if matches!(answer, Answer::Applied(_)) {
+            self.meter.took(meter::Event::CommitTime, took);
+            if let Some(kind) = kind {
+                self.meter.took(kind, took);
+            }
+        }
+        answer
+    }
+
+    /// Asks a quorum for the index that a consistent read must wait for.
+    pub async fn read_index(&self, deadline: Instant) -> Answer {
+        let begun = clock::now();
+        let answer = self.ask(deadline, |ticket| Event::ReadIndex { ticket }).await;
+        self.meter.took(meter::Event::ConsistentRead, clock::now().since(begun));
+        answer
+    }
+
+    /// Has the agent carry out an action.
+    pub async fn act(&self, act: Act, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::Act { ticket, act }).await
+    }
+
+    /// Hands over settings that were read again.
+    pub async fn configure(&self, owned: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
+    }
+
+    /// Joins through these addresses.
+    pub async fn join(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::Join { addresses, ticket }).await
+    }
+
+    pub(crate) async fn join_configured(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::JoinConfigured { addresses, ticket }).await
+    }
+
+    /// Joins the WAN pool through these addresses.
+    pub(crate) async fn join_wan(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::Wan(WanEvent::Join { addresses, ticket })).await
+    }
+}
+
+/// Removes the ticket of a caller that has gone away, so that unanswered tickets do not pile up.
+struct Forget<'a> {
+    handle: &'a Handle,
+    ticket: Ticket,
+}
+
+impl Drop for Forget<'_> {
+    fn drop(&mut self) {
+        self.handle.waiting().remove(&self.ticket);
+    }
+}

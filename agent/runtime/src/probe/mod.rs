@@ -1,0 +1,334 @@
+//! Executes probes: the only place where checks use sockets and processes. It does not judge the results.
+//!
+//! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
+//! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
+
+mod connection;
+mod dialogue;
+mod docker;
+mod http;
+mod http2;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+mod ping;
+mod pool;
+mod proxy;
+mod script;
+mod stream;
+
+use self::connection::Connection;
+use self::http::Ask;
+use self::pool::Pool;
+use self::proxy::Proxies;
+use crate::net::dial;
+use crate::net::lookup::lookup_address;
+use crate::os::lack::{self, Seldom};
+use crate::os::limits::OpenFiles;
+use crate::os::{clock, task};
+use crate::tls::Tls;
+use lictor_base::cause::cause;
+use lictor_base::sync::lock;
+use lictor_base::time::format_duration;
+use lictor_config::MonitorConfig;
+use lictor_local::checks::monitored::Unsupported;
+use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
+use lictor_local::checks::{Captured, Outcome, Probe, Run};
+use rustls::ClientConfig;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io;
+use std::sync::{Arc, Mutex, Once, OnceLock};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// Runs that overlap pass their outcomes on at multiples of this time, so that the receiver wakes once for many.
+const OUTCOME_TICK: Duration = Duration::from_millis(5);
+/// How often the pools drop what has expired.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(15);
+/// Idle connections take at most one in so many open files.
+const FILES_PER_CONNECTION: usize = 8;
+
+/// Executes probes. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct Prober(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    proxies: Arc<Proxies>,
+    /// The limits of open files for started programs, if they differ from the agent's.
+    programs: Option<OpenFiles>,
+    /// The agent's certificates, if checks use them.
+    agent_tls: Option<Arc<Tls>>,
+    running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
+    /// Each configuration holds the tickets of one TLS session.
+    sessions: Pool<Arc<ClientConfig>>,
+    connections: Pool<Connection>,
+    expiry: Once,
+    docker: docker::Unfinished,
+    told: Seldom,
+}
+
+impl Prober {
+    pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
+        let files = rlimit::Resource::NOFILE.get_soft().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
+        Self(Arc::new(Shared {
+            proxies: Arc::new(Proxies::of_environment()),
+            programs,
+            agent_tls,
+            running: Mutex::default(),
+            sessions: Pool::new(pool::CAPACITY_MAX),
+            connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
+            expiry: Once::new(),
+            docker: docker::Unfinished::default(),
+            told: Seldom::new(),
+        }))
+    }
+
+    /// Executes a probe in its own task and passes the outcome to `done`. The schedule that starts probes limits how
+    /// many run at once.
+    pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
+        let (stop, stopped) = oneshot::channel();
+        lock(&self.0.running).insert(run, stop);
+        let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
+        task::spawn(async move {
+            let outcome = under_way.shared.run(probe, None, stopped).await;
+            if lock(&under_way.shared.running).len() > 1 {
+                tokio::time::sleep(clock::now().until_tick(OUTCOME_TICK)).await;
+            }
+            under_way.pass_on(outcome);
+        });
+    }
+
+    /// Executes a probe whose address someone else has chosen.
+    pub(crate) async fn monitor(&self, probe: Probe, config: Arc<MonitorConfig>) -> Outcome {
+        let shared = Arc::clone(&self.0);
+        // Dropping the set cancels the probe.
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(Box::pin(async move { shared.run(probe, Some(&config), oneshot::channel().1).await }));
+        tasks.join_next().await.and_then(Result::ok).unwrap_or(Outcome::Stopped)
+    }
+
+    /// Cancels a run. Its outcome still arrives, soon.
+    pub fn stop(&self, run: Run) {
+        if let Some(stop) = lock(&self.0.running).remove(&run) {
+            let _already_over = stop.send(());
+        }
+    }
+}
+
+/// A run whose outcome is awaited.
+struct UnderWay<F: FnOnce(Run, Outcome)> {
+    shared: Arc<Shared>,
+    run: Run,
+    /// `None` once the outcome was passed on.
+    done: Option<F>,
+}
+
+impl<F: FnOnce(Run, Outcome)> UnderWay<F> {
+    fn pass_on(&mut self, outcome: Outcome) {
+        let Some(done) = self.done.take() else { return };
+        lock(&self.shared.running).remove(&self.run);
+        if let Outcome::Lacking(what) = &outcome
+            && self.shared.told.lets()
+        {
+            tracing::warn!("checks keep their status and are tried again: {what}");
+        }
+        done(self.run, outcome);
+    }
+}
+
+impl<F: FnOnce(Run, Outcome)> Drop for UnderWay<F> {
+    fn drop(&mut self) {
+        // A run can panic: tokio does when the system refuses the first thread for a lookup.
+        if std::thread::panicking() {
+            self.pass_on(Outcome::Lacking("the run broke off; the message of the panic says why".to_owned()));
+        }
+    }
+}
+
+/// One run of a probe.
+struct Execution<'a> {
+    shared: &'a Shared,
+    /// Set for the probes of a monitor.
+    monitor: Option<&'a MonitorConfig>,
+    pattern: Option<Pattern>,
+    /// The days that a peer's certificate has left, if it expires soon.
+    expiring: OnceLock<u64>,
+}
+
+/// Why a monitor does not connect.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is not in monitor.allow")]
+struct NotAllowed(String);
+
+impl Shared {
+    /// Otherwise the connection of a deregistered check would stay open.
+    fn start_expiry(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        task::spawn(async move {
+            loop {
+                tokio::time::sleep(EXPIRY_INTERVAL).await;
+                let Some(shared) = weak.upgrade() else { return };
+                shared.sessions.expire(clock::now());
+                shared.connections.expire(clock::now());
+            }
+        });
+    }
+
+    async fn run(
+        self: &Arc<Self>,
+        probe: Probe,
+        monitor: Option<&MonitorConfig>,
+        stopped: oneshot::Receiver<()>,
+    ) -> Outcome {
+        self.expiry.call_once(|| self.start_expiry());
+        let (probe, pattern) = match probe {
+            Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
+                Ok(pattern) => (*probe, Some(pattern)),
+                Err(invalid) => return Outcome::Failed(invalid.to_string()),
+            },
+            other => (other, None),
+        };
+        let execution = Execution { shared: self, monitor, pattern, expiring: OnceLock::new() };
+        match (execution.execute(probe, stopped).await, execution.expiring.get()) {
+            (outcome @ (Outcome::Connected | Outcome::Answered { .. } | Outcome::Failed(_)), Some(&days)) => {
+                Outcome::Expiring { outcome: Box::new(outcome), days }
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+impl Execution<'_> {
+    async fn execute(&self, probe: Probe, stopped: oneshot::Receiver<()>) -> Outcome {
+        match probe {
+            Probe::Script { .. } | Probe::Docker { .. } | Probe::Udp { .. } if self.monitor.is_some() => {
+                Outcome::Forbidden(Unsupported::Kind.to_string())
+            }
+            Probe::Script { args, timeout, output_max } => {
+                Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.programs)).await
+            }
+            Probe::Tcp { address, tls, timeout } => {
+                let late = timed_out(&format!("dial tcp {address}"), timeout);
+                within(timeout, late, stopped, self.ask_tcp(&address, tls, timeout)).await
+            }
+            Probe::Ping { host, timeout } => {
+                within(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
+            }
+            Probe::Grpc { address, service, tls, timeout } => {
+                let late = timed_out(&format!("gRPC check {address}"), timeout);
+                within(timeout, late, stopped, self.ask_grpc(&address, &service, tls.as_ref(), timeout / 2)).await
+            }
+            Probe::Docker { container, args, timeout, output_max } => {
+                let late = Outcome::TimedOut { output: Captured::default() };
+                within(
+                    timeout,
+                    late,
+                    stopped,
+                    docker::run(&self.shared.docker, &docker::host(), &container, &args, output_max),
+                )
+                .await
+            }
+            Probe::H2ping { address, tls, timeout } => {
+                let late = timed_out("HTTP2 ping failed", timeout);
+                within(timeout, late, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
+            }
+            // It needs no socket of its own: `World` looks into the catalog.
+            Probe::Alias { .. } => Outcome::Stopped,
+            Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
+            // Most healthy UDP services do not answer, so silence until the timeout is a success.
+            Probe::Udp { address, timeout } => {
+                within(timeout, Outcome::Connected, stopped, self.ask_udp(&address, timeout / 2)).await
+            }
+            Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
+                let what = http::name(&method, &url);
+                let until = clock::now() + timeout;
+                let ask = Ask {
+                    url,
+                    method,
+                    headers,
+                    body,
+                    tls,
+                    follow_redirects,
+                    output_max,
+                    until,
+                    pattern: self.pattern.as_ref(),
+                };
+                within(timeout, timed_out(&what, timeout), stopped, self.ask_http(ask, timeout / 2)).await
+            }
+        }
+    }
+
+    async fn ask_udp(&self, address: &str, limit: Duration) -> Outcome {
+        let connect = async {
+            // Unlike the service, the name server must not be silent.
+            let late = |_| io::Error::other("the look-up of the host timed out");
+            let peers = timeout(limit * 3 / 2, lookup_address(address, limit)).await.map_err(late)??;
+            let peer = *peers.first().ok_or_else(|| io::Error::other("no address found for the host"))?;
+            let socket = tokio::net::UdpSocket::from_std(dial::udp(peer)?)?;
+            Ok((socket.local_addr()?, peer, socket))
+        };
+        let (local, peer, socket) = match connect.await {
+            Ok(connected) => connected,
+            Err(error) => return failed(&format!("dial udp {address}"), ": connect", &error as &io::Error),
+        };
+        let ask = async {
+            socket.send(&[]).await?;
+            socket.recv(&mut [0]).await
+        };
+        let refused = |error| failed(&format!("read udp {local}->{peer}"), ": read", &error as &io::Error);
+        ask.await.map_or_else(refused, |_| Outcome::Connected)
+    }
+}
+
+/// The outcome of a probe that failed before there was an answer, in Go's words. Only the innermost cause is shown.
+/// `call` names the system call, and is added to `what` if the system reported the error.
+fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
+    if let Some(refusal) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
+        return Outcome::Forbidden(refusal.to_string());
+    }
+    if let Some(lack) = lack::of(error) {
+        return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
+    }
+    if let Some(error) = lictor_pki::tls_error(error) {
+        return Outcome::Failed(format!("{what}: {}", lictor_pki::describe(error)));
+    }
+    Outcome::Failed(match refusal(error) {
+        Some(refused) => format!("{what}{call}: {}", cause(refused)),
+        None => format!("{what}: {}", bottom(error)),
+    })
+}
+
+fn bottom<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    error.source().map_or(error, bottom)
+}
+
+/// The system's error, if the system reported it.
+fn refusal<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+    bottom(error).downcast_ref().filter(|error: &&io::Error| error.raw_os_error().is_some())
+}
+
+fn timed_out(what: &str, limit: Duration) -> Outcome {
+    Outcome::Failed(format!("{what}: timed out after {}", format_duration(limit)))
+}
+
+/// The outcome of `ask`, or `late` when it takes too long.
+fn within(
+    limit: Duration,
+    late: Outcome,
+    stopped: oneshot::Receiver<()>,
+    ask: impl Future<Output = Outcome>,
+) -> impl Future<Output = Outcome> {
+    // Otherwise every run would allocate and copy room for the largest kind of probe, twice.
+    let ask = Box::pin(ask);
+    async move {
+        tokio::select! {
+            outcome = timeout(limit, ask) => outcome.unwrap_or(late),
+            Ok(()) = stopped => Outcome::Stopped,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

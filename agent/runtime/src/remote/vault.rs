@@ -1,0 +1,86 @@
+//! HTTP requests to Vault. They are rare, so each reads the TLS files and connects anew.
+
+use crate::net::lookup::lookup;
+use crate::os::task::blocking;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{Method, Request, header};
+use lictor_api::ca::vault::{CaEnvironment, VaultRequest};
+use lictor_cloud::client::{Client, Limits, Settings};
+use lictor_config::vault::VaultServer;
+use reqwest::Url;
+use std::error::Error;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+/// Vault may have to generate an RSA key.
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(20), size: 1 << 20 };
+
+#[derive(Debug)]
+pub(crate) struct Process;
+
+fn read(path: impl AsRef<Path>) -> Result<String, String> {
+    let path = path.as_ref();
+    let content = fs::metadata(path).and_then(|file| match file.is_file() && file.len() <= LIMITS.size as u64 {
+        true => fs::read_to_string(path),
+        false => Err(std::io::Error::other("it is no regular file of at most 1 MiB")),
+    });
+    content.map(|text| text + "\n").map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn tls(
+    VaultServer { ca_file, ca_path, cert_file, key_file, skip_verify, .. }: &VaultServer,
+) -> Result<Settings, String> {
+    let ca = match (&**ca_file, &**ca_path) {
+        ("", "") => None,
+        ("", dir) => {
+            let files = crate::tls::files_below(dir.as_ref()).map_err(|error| format!("{dir}: {error}"))?;
+            Some(files.into_iter().filter_map(|file| read(file).ok()).collect())
+        }
+        (file, _) => Some(read(file)?),
+    };
+    let identity = if cert_file.is_empty() { None } else { Some((read(cert_file)? + &read(key_file)?).into_bytes()) };
+    Ok(Settings { ca: ca.map(String::into_bytes), identity, insecure: *skip_verify, ..Settings::default() })
+}
+
+async fn exchange(
+    server: &VaultServer,
+    request: VaultRequest<'_>,
+) -> Result<(u16, Bytes), Box<dyn Error + Send + Sync>> {
+    let mut url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
+    let mut settings = tls(server)?;
+    let mut head = Request::builder().header(header::HOST, url.authority()).header("x-vault-request", "true");
+    if !server.server_name.is_empty() && url.scheme() == "https" {
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        settings.resolved = Some((server.server_name.to_lowercase(), lookup(host, 0, LIMITS.timeout).await?.to_vec()));
+        url.set_host(Some(&server.server_name))?;
+    }
+    for (name, value) in [("x-vault-token", request.token), ("x-vault-namespace", request.namespace)] {
+        if !value.is_empty() {
+            head = head.header(name, value);
+        }
+    }
+    let (method, body) =
+        request.body.map_or((Method::GET, Bytes::new()), |body| (Method::POST, body.to_string().into()));
+    let response = Client::new(&settings)?.send(head.method(method).uri(url.as_str()).body(body)?, LIMITS).await?;
+    Ok((response.status().as_u16(), response.into_body()))
+}
+
+impl CaEnvironment for Process {
+    fn send<'a>(
+        &'a self,
+        server: &'a VaultServer,
+        request: VaultRequest<'a>,
+    ) -> BoxFuture<'a, Result<(u16, Bytes), String>> {
+        Box::pin(async { exchange(server, request).await.map_err(|error| error.to_string()) })
+    }
+
+    fn read_file(&self, path: &str) -> Result<String, String> {
+        read(path)
+    }
+
+    fn compute(&self, work: &mut dyn FnMut()) {
+        blocking(work);
+    }
+}

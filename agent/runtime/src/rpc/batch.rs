@@ -1,0 +1,109 @@
+//! `/calls`: small calls that are ready at the same time share one HTTP/2 request, which costs more than most calls do.
+//!
+//! Each call is still authorized, served and answered on its own, as soon as it is done. One that a server does not serve
+//! in a batch, such as a large read, had no effect and is sent again by itself. A call is not withdrawn when its caller
+//! goes away: none of them blocks, and the server limits their number.
+
+use super::client::Client;
+use super::lines::Class;
+use crate::body::{Frames, frame};
+use crate::os::task;
+use bytes::Bytes;
+use lictor_api::port::MESSAGE_MAX;
+use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
+use lictor_base::sync::lock;
+use lictor_core::unserved::Unserved;
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// Maximum number of calls in a batch.
+pub(crate) const CALLS_MAX: usize = 32;
+
+/// The calls that wait for the next batch to each server.
+#[derive(Debug, Default)]
+pub(super) struct Batches(Mutex<HashMap<SocketAddr, Vec<Pending>>>);
+
+#[derive(Debug)]
+struct Pending {
+    request: Bytes,
+    timeout: Duration,
+    response: oneshot::Sender<Result<Bytes, Failed>>,
+}
+
+impl Batches {
+    fn lock(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<Pending>>> {
+        lock(&self.0)
+    }
+}
+
+impl Client {
+    /// As [`Client::call`] for a call that does not block. While others are in progress, it joins a batch.
+    pub(crate) async fn call_soon(self: &Arc<Self>, to: SocketAddr, forwarded: &Forwarded) -> Result<Answered, Failed> {
+        let line = self.lines.line(to, Class::Short);
+        let has_batches = line.get().is_some_and(|link| link.as_ref().is_ok_and(|link| link.paths.serve(CALLS)));
+        // The list of connections and this call hold two references.
+        let is_busy = Arc::strong_count(&line) > 2;
+        if has_batches
+            && is_busy
+            && forwarded.call.body.len() < MESSAGE_MAX
+            && let request = rpc::encode(forwarded)
+            && request.len() <= MESSAGE_MAX
+        {
+            match self.enqueue(to, request, Duration::from_millis(forwarded.budget_ms)).await {
+                // Neither had an effect, and both may be due to the batch.
+                Ok(Answered::Unserved(Unserved::Busy)) | Err(Failed::Refused(_)) => {}
+                result => return result,
+            }
+        }
+        drop(line);
+        // Boxed, as most calls of a busy agent do not need it.
+        Box::pin(self.call(to, forwarded, false)).await
+    }
+
+    async fn enqueue(self: &Arc<Self>, to: SocketAddr, request: Bytes, timeout: Duration) -> Result<Answered, Failed> {
+        let (response, received) = oneshot::channel();
+        let is_first = {
+            let mut batches = self.batches.lock();
+            let queue = batches.entry(to).or_default();
+            queue.push(Pending { request, timeout, response });
+            queue.len() == 1
+        };
+        if is_first {
+            task::spawn(Arc::clone(self).flush(to));
+        }
+        let response = tokio::time::timeout(timeout, received).await.ok().and_then(Result::ok);
+        rpc::decode_answered(&response.unwrap_or(Err(Failed::Lost))?).or(Err(Failed::Lost))
+    }
+
+    async fn flush(self: Arc<Self>, to: SocketAddr) {
+        // Requests that have arrived already get their turn first.
+        tokio::task::yield_now().await;
+        let mut queue = self.batches.lock().remove(&to).unwrap_or_default();
+        while queue.len() > CALLS_MAX {
+            task::spawn(Arc::clone(&self).send_batch(to, queue.drain(..CALLS_MAX).collect()));
+        }
+        self.send_batch(to, queue).await;
+    }
+
+    /// A call that gets no response here counts as lost.
+    async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<Pending>) {
+        let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
+        let body = Bytes::from(batch.iter().map(|call| frame(&call.request)).collect::<Vec<_>>().concat());
+        let mut callers: Vec<_> = batch.into_iter().map(|call| Some(call.response)).collect();
+        let waiting = &mut callers;
+        let receive = |response| async move {
+            let mut frames = Frames::new(response, CALL_MAX);
+            while let Some(frame) = frames.next().await.or(Err(Failed::Lost))? {
+                let caller = frame.first().and_then(|position| waiting.get_mut(usize::from(*position))?.take());
+                let _ = caller.ok_or(Failed::Lost)?.send(Ok(frame.slice(1..)));
+            }
+            Ok(())
+        };
+        if let Err(failed) = self.exchange(to, Class::Short, &[(CALLS, &|| body.clone())], timeout, receive).await {
+            callers.into_iter().flatten().for_each(|caller| drop(caller.send(Err(failed.clone()))));
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Probes the server port of a member that claims to be a server.
+//!
+//! The probe is an empty stream of consensus messages, which every release understands. TLS proves the certificate, the
+//! greeting is refused for another cluster, and the stream for another log store.
+
+use super::client::Client;
+use crate::body::frame;
+use crate::handle::Handle;
+use crate::handle::mailbox::Lane;
+use crate::tls::{Tls, TlsError};
+use lictor_api::rpc::{self, Failed, Hello, Signature};
+use lictor_config::TlsConfig;
+use lictor_core::effect::ServerClaim;
+use lictor_core::event::Event;
+use std::sync::Arc;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Sets the TLS configuration of probes. They verify the other server even without `verify_outgoing`.
+pub(crate) fn configure(handle: &Handle, config: &TlsConfig, tls: &Arc<Tls>) -> Result<(), TlsError> {
+    let verifying = if handle.facts.config.server && config.rpc.verify_incoming && !config.verify_outgoing {
+        Arc::new(Tls::new(&TlsConfig { verify_outgoing: true, ..config.clone() })?)
+    } else {
+        Arc::clone(tls)
+    };
+    handle.probe_tls.store(Some(verifying));
+    Ok(())
+}
+
+/// Reports the claim to the agent if it holds. The agent repeats probes that report nothing.
+pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc<Handle>) {
+    let Some(tls) = handle.probe_tls.load_full() else { return };
+    let hello = client.hello();
+    let signature = frame(&rpc::encode(&Signature { from: client.engine().unwrap_or_default(), to: claim.engine }));
+    let probe = |cluster| {
+        let client = Client::new(Hello { cluster: Some(cluster), ..hello.clone() }, Arc::clone(&tls))
+            .bound_to(handle.facts.config.addresses.bind);
+        let signature = signature.clone();
+        async move { client.request(claim.address, "/letters", signature, TIMEOUT).await }
+    };
+    let response = probe(claim.cluster.or(hello.cluster).unwrap_or_default()).await;
+    if !matches!(response, Ok(Some(_))) {
+        return tracing::debug!("{} is not confirmed as a server: {response:?}", claim.address);
+    }
+    // A server without a cluster accepts any greeting.
+    if let Some(ours) = claim.supersedes
+        && !matches!(probe(ours).await, Err(Failed::Refused(_)))
+    {
+        return;
+    }
+    let _ = handle.mailbox.push(Lane::Consensus, Event::ServerConfirmed(claim));
+}

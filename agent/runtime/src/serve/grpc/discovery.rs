@@ -1,0 +1,224 @@
+//! One xDS stream of a client outside the mesh: checks its token, and watches the services that it requests.
+
+use super::status::{Code, Status};
+use super::stream::{NEXT_NUMBER, invalid, ticks};
+use super::watches::Watches;
+use crate::os::clock;
+use crate::os::throttle::throttled;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, SelectAll, StreamExt as _};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use lictor_api::acl::May;
+use lictor_api::host::Host as _;
+use lictor_api::{authorize, conditions};
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::model::{Condition, ConditionKind, Secret};
+use lictor_dns::{Settings, Target};
+use lictor_mesh::{Data, Resource};
+use lictor_xds::discovery::{Endpoints, Session};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Interval;
+
+/// Over all streams. Each may need a blocking query.
+const TARGETS_MAX: usize = 16_384;
+static TARGETS: Semaphore = Semaphore::const_new(TARGETS_MAX);
+/// The streams that watch nothing. Callers without any permission must not take all streams from the others.
+const IDLE_MAX: usize = 256;
+static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
+
+#[derive(PartialEq)]
+struct Permissions {
+    may: May,
+    /// Whether they are the token's own, and not a substitute during an outage.
+    are_known: bool,
+}
+
+/// The endpoints for a name, if they are known.
+type Updates = BoxStream<'static, (String, Option<Endpoints>)>;
+
+pub(super) struct DiscoveryStream {
+    /// Identifies its condition.
+    number: u64,
+    watches: Arc<Watches>,
+    live_settings: Arc<ArcSwap<Settings>>,
+    settings: Arc<Settings>,
+    token: Secret,
+    /// `None` before the first request.
+    permissions: Option<Permissions>,
+    body: Incoming,
+    session: Session,
+    updates: SelectAll<Updates>,
+    /// One of [`TARGETS`] for each watch, or else one of [`IDLE`] from the next tick on.
+    permits: Vec<SemaphorePermit<'static>>,
+    ticks: Interval,
+}
+
+impl DiscoveryStream {
+    pub(super) fn new(watches: Arc<Watches>, settings: Arc<ArcSwap<Settings>>, token: Secret, body: Incoming) -> Self {
+        watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
+        Self {
+            number: NEXT_NUMBER.fetch_add(1, Relaxed),
+            watches,
+            settings: settings.load_full(),
+            live_settings: settings,
+            token,
+            permissions: None,
+            body,
+            session: Session::default(),
+            updates: SelectAll::new(),
+            permits: Vec::new(),
+            ticks: ticks(),
+        }
+    }
+
+    /// The next response, or the status with which the stream ends.
+    pub(super) async fn response(&mut self) -> Result<Bytes, Status> {
+        self.next().await.inspect_err(|Status { code, message }| {
+            if *code != Code::Ok {
+                throttled!(warn, "an xDS stream is ended: {message}");
+            }
+        })
+    }
+
+    async fn next(&mut self) -> Result<Bytes, Status> {
+        loop {
+            if let Some(response) = self.session.response() {
+                return Ok(response);
+            }
+            tokio::select! {
+                frame = self.body.frame() => match frame {
+                    Some(Ok(frame)) => self.receive(&frame.into_data().unwrap_or_default()).await?,
+                    Some(Err(_)) | None => return Err(Status::new(Code::Ok, "")),
+                },
+                Some((name, endpoints)) = self.updates.next() => self.session.update(&name, endpoints),
+                _ = self.ticks.tick() => self.tick().await?,
+            }
+        }
+    }
+
+    async fn receive(&mut self, bytes: &[u8]) -> Result<(), Status> {
+        let has_new_names = self.session.receive(bytes).map_err(invalid)?;
+        if let (None, Some(token)) = (&self.permissions, self.session.token()) {
+            if self.token.reveal().is_empty() {
+                self.token = token.clone();
+            }
+            self.permissions = Some(Permissions::of(&self.watches, &self.token).await?);
+        }
+        if has_new_names { self.follow() } else { Ok(()) }
+    }
+
+    async fn tick(&mut self) -> Result<(), Status> {
+        if self.permissions.is_none() {
+            return Err(Status::new(Code::DeadlineExceeded, "no request has arrived"));
+        }
+        let permissions = Permissions::of(&self.watches, &self.token).await?;
+        self.report(&permissions.may);
+        let settings = self.live_settings.load_full();
+        if self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings) {
+            self.permissions = Some(permissions);
+            self.settings = settings;
+            self.follow()?;
+        }
+        if self.permits.is_empty() {
+            self.permits.push(IDLE.try_acquire().map_err(|_exhausted| {
+                let message = format!("{IDLE_MAX} xDS streams read no service already; use a token with service:read");
+                Status::new(Code::ResourceExhausted, message)
+            })?);
+        }
+        Ok(())
+    }
+
+    /// Subscribes anew. The old subscriptions end afterwards, so that the watches which are still needed go on.
+    fn follow(&mut self) -> Result<(), Status> {
+        let Some(Permissions { may, are_known }) = &self.permissions else { return Ok(()) };
+        let mut updates = SelectAll::new();
+        self.permits.clear();
+        for name in self.session.names().map(str::to_owned).collect::<Vec<_>>() {
+            match Target::parse(&name, &self.settings) {
+                Some(target) if may.service_read(target.service()) => {
+                    self.permits.push(TARGETS.try_acquire().map_err(|_exhausted| {
+                        let message = format!("this agent serves {TARGETS_MAX} xDS targets already; use another agent");
+                        Status::new(Code::ResourceExhausted, message)
+                    })?);
+                    if !may.reads_any(lictor_catalog::acl::Resource::Node) {
+                        throttled!(
+                            warn,
+                            "the xDS target {name:?} gets no endpoints; give the client's token node:read"
+                        );
+                    }
+                    updates.push(self.watch(name, target, may.clone()));
+                }
+                Some(_) if !are_known => self.session.update(&name, None),
+                target => {
+                    let remedy = match target {
+                        Some(_) => "give the client's token service:read on it",
+                        None => "use a service's name, or a name like web.service.consul",
+                    };
+                    throttled!(warn, "the xDS target {name:?} gets no endpoints; {remedy}");
+                    self.session.update(&name, Some(Endpoints::default()));
+                }
+            }
+        }
+        self.updates = updates;
+        Ok(())
+    }
+
+    fn watch(&self, name: String, target: Target, may: May) -> Updates {
+        let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
+        let values = self.watches.subscribe(&self.token, &resource, Some(may.clone()));
+        let settings = Arc::clone(&self.settings);
+        let mut omitted = 0;
+        let updates = values.map(move |data| {
+            if let Data::Refused(reason) = &data {
+                throttled!(warn, "the xDS target {name:?} waits: {reason}");
+            }
+            let Data::Rows(instances) = data else { return (name.clone(), None) };
+            let endpoints = Endpoints::of(&target, &instances, &settings, &may);
+            if std::mem::replace(&mut omitted, endpoints.omitted()) < omitted {
+                throttled!(warn, omitted, "the xDS target {name:?} omits instances: each needs an IP address and a port, and their number is limited");
+            }
+            (name.clone(), Some(endpoints))
+        });
+        updates.boxed()
+    }
+
+    /// Only a client that may read a service can raise a trouble about it.
+    fn report(&self, may: &May) {
+        let is_readable =
+            |name| Target::parse(name, &self.settings).is_some_and(|target| may.service_read(target.service()));
+        self.set_condition(self.session.rejections().find(|(name, _)| is_readable(name)).map(|(name, reason)| {
+            Condition::new(
+                ConditionKind::EnvoyRejection,
+                format!("an xDS client outside the mesh rejects {name:?}: {reason:?}"),
+            )
+        }));
+    }
+
+    fn set_condition(&self, condition: Option<Condition>) {
+        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.number), condition, clock::now());
+    }
+}
+
+impl Drop for DiscoveryStream {
+    fn drop(&mut self) {
+        self.set_condition(None);
+        self.watches.dispatcher.handle.meter.xds_streams.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Permissions {
+    async fn of(watches: &Watches, token: &Secret) -> Result<Self, Status> {
+        let dispatcher = &*watches.dispatcher;
+        let secret = dispatcher.speakers.secret_for(token.reveal());
+        let view = dispatcher.view();
+        let caller = authorize::resolve(dispatcher, &view, &secret).await;
+        let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
+        let are_known = caller.is_some() && (view.caught_up || !dispatcher.handle.facts.config.server);
+        let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
+        Ok(Self { may: caller.may.clone(), are_known })
+    }
+}

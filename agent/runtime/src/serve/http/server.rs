@@ -1,0 +1,456 @@
+//! The only file that turns hyper's requests into [`Call`]s and [`Reply`]s into hyper's responses, over TCP and unix
+//! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
+
+use super::figures::Figures;
+use super::guarded::Guarded;
+use super::typed::AsTyped;
+use super::{page, watch};
+use crate::body::slices::Slices;
+use crate::body::{BadBody, whole};
+use crate::driver::dispatch::Dispatcher;
+use crate::limits::HEADERS_MAX;
+use crate::limits::connections::Connections;
+use crate::limits::quota::Permit;
+use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
+use crate::net::listener;
+use crate::net::silence::unless_silent;
+use crate::os::task;
+use crate::os::throttle::throttled;
+use crate::tls::{Stream, Tls, begins_tls};
+use bytes::Bytes;
+use http::header::{self, HeaderName, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Either};
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use lictor_api::call::{Call, Method, Params, Reply, Source};
+use lictor_api::http::route::Body;
+use lictor_api::http::{answer, routes, wire};
+use lictor_base::origin;
+use lictor_config::facts::Facts;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::sync::Semaphore;
+
+/// Maximum time until the head of a client's next request is complete. It applies to idle connections too, and is
+/// longer than clients keep those open (Go: 90 s): if the server closed first, it might close while a request arrives.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum time until a body is complete.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a request's head in bytes.
+const HEAD_MAX: usize = 64 << 10;
+
+/// The answer to a request without TLS where there must be TLS; clients look for the words.
+const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 48\r\n\r\n\
+                             Client sent an HTTP request to an HTTPS server.\n";
+
+/// The response to a connection beyond `limits.http_max_conns_per_client`.
+const TOO_MANY: &str = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 91\r\n\r\n\
+                        Your IP has too many open connections; close some or raise limits.http_max_conns_per_client";
+/// Maximum number of connections that are being sent [`TOO_MANY`]. Further ones are closed at once.
+const REFUSALS_MAX: usize = 64;
+
+/// Serves a TCP port until the task is dropped; over HTTPS if there is `tls`.
+pub async fn serve_tcp(
+    listener: TcpListener,
+    dispatcher: Arc<Dispatcher>,
+    connections: Arc<Connections>,
+    tls: Option<Arc<Tls>>,
+) {
+    loop {
+        let (stream, peer) = listener::next_client(|| listener.accept()).await;
+        let Some(seat) = connections.enter(peer.ip()) else {
+            throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
+            refuse_connection(stream, tls.clone());
+            continue;
+        };
+        let _ = stream.set_nodelay(true);
+        let dispatcher = Arc::clone(&dispatcher);
+        let tls = tls.clone();
+        task::spawn(async move {
+            match tls {
+                None => {
+                    if let Some(settings) = heard(&stream).await {
+                        connection(stream, settings, Some(peer.ip()), dispatcher).await;
+                    }
+                }
+                // On the heap, so that connections without TLS do not reserve room for it.
+                Some(tls) => Box::pin(secure(stream, &tls, peer.ip(), dispatcher)).await,
+            }
+            drop(seat);
+        });
+    }
+}
+
+/// Tells a client that it has too many connections. It gets little time, since it may be flooding the agent.
+fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
+    static REFUSALS: Semaphore = Semaphore::const_new(REFUSALS_MAX);
+    let Ok(permit) = REFUSALS.try_acquire() else { return };
+    task::spawn(tokio::time::timeout(DISCARD_TIME, async move {
+        let _permit = permit;
+        if let Some(tls) = tls {
+            let mut secured = tls.accept(stream, DISCARD_TIME).await?;
+            if secured.get_ref().1.alpn_protocol() != Some(b"h2") {
+                secured.write_all(TOO_MANY.as_bytes()).await.ok()?;
+            }
+            secured.shutdown().await.ok()?;
+            stream = secured.into_inner().0;
+        } else {
+            stream.write_all(TOO_MANY.as_bytes()).await.ok()?;
+        }
+        linger::close(stream).await;
+        Some(())
+    }));
+}
+
+/// Serves a connection over HTTPS, or says that it must be that.
+async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<Dispatcher>) {
+    let within = dispatcher.handle.facts.config.limits.https_handshake;
+    match tokio::time::timeout(within, begins_tls(&stream)).await {
+        Ok(Some(true)) => {}
+        Ok(Some(false)) => {
+            let _ = stream.write_all(PLAIN_REFUSED.as_bytes()).await;
+            return linger::close(stream).await;
+        }
+        Ok(None) | Err(_) => return,
+    }
+    if let Some((stream, session)) = tls.accept_session(stream, within).await {
+        let settings = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY } else { &HTTP1 };
+        tokio::select! {
+            () = connection(Box::new(stream) as Box<dyn Stream>, settings, Some(from), dispatcher) => {}
+            () = session.ended(tls) => {}
+        }
+    }
+}
+
+/// Serves a unix socket until the task is dropped.
+pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
+    loop {
+        let (stream, _) = listener::next_client(|| listener.accept()).await;
+        task::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
+    }
+}
+
+/// Serves a connection from the agent's own process.
+pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher>) {
+    connection(Box::new(stream) as Box<dyn Stream>, &HTTP1, None, dispatcher).await;
+}
+
+/// How connections are served. Shared by all, since thousands may be open.
+type Settings = auto::Builder<task::Executor>;
+
+/// For connections that may be of either version.
+static ANY: LazyLock<Settings> = LazyLock::new(settings);
+/// For connections whose first bytes are not HTTP/2. Detecting the version in hyper would double the read buffer for as
+/// long as the connection lasts.
+static HTTP1: LazyLock<Settings> = LazyLock::new(|| settings().http1_only());
+
+/// Peeks at the first bytes of a connection; `None` when the client sends nothing in time.
+async fn heard(stream: &TcpStream) -> Option<&'static Settings> {
+    let mut begin = [0; 4];
+    let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut begin)).await.ok()?.ok()?;
+    // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
+    Some(if length < begin.len() || begin == *b"PRI " { &ANY } else { &HTTP1 })
+}
+
+fn settings() -> Settings {
+    let mut builder = auto::Builder::new(task::Executor);
+    // hyper's `pipeline_flush` stays off: it delays an answer while unread bytes follow, and so loses every refusal of
+    // a request that is broken in its middle.
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_MAX)
+        .max_headers(HEADERS_MAX)
+        .writev(false)
+        .http2()
+        .timer(TokioTimer::new())
+        .max_header_list_size(64 << 10)
+        .max_concurrent_streams(1024);
+    builder
+}
+
+async fn connection<S>(stream: S, settings: &'static Settings, source: Option<IpAddr>, dispatcher: Arc<Dispatcher>)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let asked = Arc::new(AtomicBool::new(false));
+    let service = service_fn({
+        let asked = Arc::clone(&asked);
+        move |request| {
+            asked.store(true, Ordering::Relaxed);
+            let dispatcher = Arc::clone(&dispatcher);
+            async move { Ok::<_, Infallible>(serve(request, source, &dispatcher).await) }
+        }
+    });
+    let serving = pin!(settings.serve_connection(TokioIo::new(AsTyped::new(stream)), service));
+    unless_silent(serving, || asked.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
+}
+
+type Endless = UnsyncBoxBody<Bytes, std::io::Error>;
+type Outgoing = Response<Either<Slices, Endless>>;
+
+async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &Arc<Dispatcher>) -> Outgoing {
+    let facts = &dispatcher.handle.facts;
+    let (head, body) = request.into_parts();
+    let refuse = |reply| {
+        let method = Method::parse(head.method.as_str());
+        let path = head.uri.path();
+        respond(dispatcher.refuse(method, path, source, reply), false)
+    };
+    if let Some(refused) = foreign(&head, dispatcher) {
+        return refuse(refused);
+    }
+    if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
+        let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let method = Method::parse(head.method.as_str());
+        let known = header(header::IF_NONE_MATCH);
+        if let Some(reply) =
+            Box::pin(page::answer(&facts.config.ui, &page::about(&facts.config), method, head.uri.path(), known)).await
+        {
+            return respond(answer::finish(reply, facts), wants_gzip(header(header::ACCEPT_ENCODING)));
+        }
+    }
+    let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };
+    let gzip = call.gzip;
+    let (_permit, streamed) = match receive(&mut call, body, dispatcher).await {
+        Ok(received) => received,
+        Err(refused) => {
+            let mut response = refuse(refused);
+            // The connection ends with the unread rest of the body. The client must know, or it would send its next
+            // request on it.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            return response;
+        }
+    };
+    let audit = dispatcher.begin_audit(&call).await;
+    let mut reply = dispatcher.serve(call).await;
+    let mut stream = None;
+    if let Some(source) = reply.stream.take() {
+        match open(source, streamed, &mut reply, dispatcher).await {
+            Ok(body) => stream = Some(body),
+            Err(whole) => reply = answer::finish(whole, facts),
+        }
+    }
+    if let Some(line) = audit {
+        line.finish(&reply).await;
+    }
+    match stream {
+        // No compression: it would hold lines back until more of them follow.
+        Some(body) => respond(reply, false).map(|_empty| Either::Right(body)),
+        None => respond(reply, gzip),
+    }
+}
+
+/// Reads the body into the call, or returns it if its route streams it. The permit covers the request's memory.
+async fn receive(
+    call: &mut Call,
+    body: Incoming,
+    dispatcher: &Dispatcher,
+) -> Result<(Permit, Option<Incoming>), Reply> {
+    let kind = routes::body(call.method, &call.path);
+    let facts = &dispatcher.handle.facts;
+    if kind == Body::Streamed {
+        return Ok((None, Some(body)));
+    }
+    let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+    let permit = match dispatcher.reserve(call, declared.unwrap_or(usize::MAX).min(kind.max(facts))).await {
+        Ok(permit) => permit,
+        Err(exhausted) => {
+            discard(body).await;
+            return Err(exhausted.into());
+        }
+    };
+    if !body.is_end_stream() {
+        call.body = read(body, kind, facts).await?;
+    }
+    Ok((permit, None))
+}
+
+/// Opens the streamed body of a source, or returns a whole reply. Large futures are boxed: otherwise each of thousands
+/// of waiting connections would reserve room for them.
+async fn open(
+    source: Source,
+    streamed: Option<Incoming>,
+    reply: &mut Reply,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<Endless, Reply> {
+    let permits = dispatcher.quota.stream(&source)?;
+    // The body owns this closure, and so holds the permits until the stream ends.
+    let boxed = move |never: Infallible| {
+        let _held = &permits;
+        match never {}
+    };
+    match source {
+        Source::Log { level, json, call } => {
+            let lines = dispatcher.monitor.listen(level, json);
+            lines
+                .map(|lines| Guarded::new(lines, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+                .map_err(|crowded| Reply::text(429, crowded.to_string()))
+        }
+        Source::Figures(call) => {
+            let figures = Figures::follow(Arc::clone(&dispatcher.handle));
+            Ok(Guarded::new(figures, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+        }
+        Source::Watch(subscription) => {
+            let events = watch::open(dispatcher, *subscription);
+            events
+                .map(|events| events.map_err(boxed).boxed_unsync())
+                .map_err(|crowded| Reply::text(429, crowded.to_string()))
+        }
+        Source::Backup(consistency, token) => {
+            let (saved, archive) = Box::pin(dispatcher.save(consistency, token.reveal())).await?;
+            describe_backup(reply, saved);
+            Ok(archive.boxed_unsync())
+        }
+        Source::RemoteBackup(datacenter, consistency, token) => {
+            let token = dispatcher.speakers.secret_for(token.reveal());
+            let (saved, archive) = Box::pin(dispatcher.save_remote(&datacenter, consistency, &token)).await?;
+            describe_backup(reply, saved);
+            Ok(archive.boxed_unsync())
+        }
+        Source::Restore(token) => Err(match streamed {
+            Some(body) => Box::pin(dispatcher.restore(body, token.reveal())).await,
+            None => Reply::text(400, "the archive to restore is missing"),
+        }),
+    }
+}
+
+fn describe_backup(reply: &mut Reply, saved: lictor_api::rpc::Saved) {
+    let empty = std::mem::replace(reply, Reply::empty(200));
+    *reply = answer::read_headers(empty, saved.index, saved.known_leader, saved.last_contact_ms);
+}
+
+/// The body, or the reply to one that is too long, broken or late.
+async fn read(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply> {
+    let cap = kind.max(facts);
+    // A body that is announced as too long is refused before it arrives.
+    let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if declared > cap {
+        discard(body).await;
+        return Err(answer::too_large(declared, kind, facts));
+    }
+    match tokio::time::timeout(BODY_TIMEOUT, whole(body, cap)).await {
+        Ok(Ok(bytes)) => Ok(bytes),
+        Ok(Err(BadBody::TooLong)) => Err(answer::too_large(cap + 1, kind, facts)),
+        Ok(Err(BadBody::Broken)) => Err(Reply::text(400, "the request's body is broken")),
+        Err(_late) => Err(Reply::text(408, "the request's body did not come in time")),
+    }
+}
+
+/// Reads on for a moment after a refusal: most clients read the answer only after they have sent everything, and would
+/// otherwise see a broken connection.
+async fn discard(mut body: Incoming) {
+    let some = async {
+        let mut left = DISCARD_MAX;
+        while let Some(Ok(frame)) = body.frame().await {
+            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+            if left == 0 {
+                return;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(DISCARD_TIME, some).await;
+}
+
+/// Whether `Accept-Encoding` names gzip without forbidding it (RFC 9110 §12.5.3).
+fn wants_gzip(accepted: &str) -> bool {
+    accepted.split(',').any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
+        let none = weight.trim().strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0));
+        name.trim() == "gzip" && !none
+    })
+}
+
+/// Refuses a request that a page of another site makes through a browser.
+fn foreign(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
+    let verifies = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
+    if !verifies && !head.headers.contains_key(header::ORIGIN) {
+        return None;
+    }
+    let text = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes())).unwrap_or_default();
+    let origin = text(header::ORIGIN);
+    let host = head.uri.authority().map_or_else(|| text(header::HOST), |authority| authority.as_str().into());
+    let origins = &dispatcher.handle.facts.config.http_config.origins;
+    let writes = !matches!(Method::parse(head.method.as_str()), Method::Get | Method::Head | Method::Options);
+    let refused = writes.then(|| origins.refuse(&origin, &host)).flatten();
+    refused.or_else(|| verifies.then(|| origins.refuse_host(&origin, &host)).flatten()).map(|why| Reply::text(403, why))
+}
+
+/// Everything but the body; `None` when the query string cannot be parsed.
+pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
+    let text =
+        |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+    let mut token = text(HeaderName::from_static("x-consul-token"));
+    if token.is_empty() {
+        let authorization = text(header::AUTHORIZATION);
+        if let Some((scheme, rest)) = authorization.split_once(' ')
+            && scheme.eq_ignore_ascii_case("bearer")
+        {
+            rest.split_whitespace().next().unwrap_or_default().clone_into(&mut token);
+        }
+    }
+    let mut params = match head.uri.query() {
+        Some(query) => Params::parse_strict(query)?,
+        None => Params::default(),
+    };
+    for name in Params::HEADERS {
+        let said = text(HeaderName::from_static(name));
+        if !said.is_empty() {
+            params.push(name, said);
+        }
+    }
+    Some(Call {
+        method: Method::parse(head.method.as_str()),
+        path: head.uri.path().to_owned(),
+        params,
+        token,
+        accept: text(header::ACCEPT),
+        cache_control: text(header::CACHE_CONTROL),
+        gzip: wants_gzip(&text(header::ACCEPT_ENCODING)),
+        body: Bytes::new(),
+        source,
+        agent: None,
+    })
+}
+
+fn respond(reply: Reply, gzip: bool) -> Outgoing {
+    let Reply { status, headers, body, stream: _ } = reply;
+    let mut response = Response::new(Either::Left(Slices::default()));
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    response.headers_mut().reserve(headers.len() + 2);
+    for (name, value) in headers {
+        let name = match name {
+            // Not `from_static`, which panics on a capital letter.
+            std::borrow::Cow::Borrowed(name) => HeaderName::from_bytes(name.as_bytes()),
+            std::borrow::Cow::Owned(name) => HeaderName::try_from(name),
+        };
+        // A value that HTTP cannot carry is left out.
+        let value = match value {
+            std::borrow::Cow::Borrowed(value) => HeaderValue::from_str(value),
+            std::borrow::Cow::Owned(value) => HeaderValue::try_from(value),
+        };
+        if let (Ok(name), Ok(value)) = (name, value) {
+            response.headers_mut().append(name, value);
+        }
+    }
+    let body = if gzip && !body.is_empty() && !response.headers().contains_key(header::CONTENT_ENCODING) {
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        wire::gzip(&body)
+    } else {
+        body
+    };
+    *response.body_mut() = Either::Left(body.into());
+    response
+}

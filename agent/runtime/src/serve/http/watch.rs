@@ -1,0 +1,215 @@
+//! Streams of changes (`/v1/watch`): for each watch a task that repeats a blocking read, as any client would, and one
+//! body that turns the answers into events when its client is ready for them.
+//!
+//! The queue for a slow client is short. A task that finds it full drops its answer, waits for room and reads again, so
+//! that the client gets the newest state. When a body is dropped, its feed is kept for a while, for the client to
+//! resume. `http/watch/feed.rs` decides which events a client gets.
+
+use crate::driver::dispatch::Dispatcher;
+use crate::driver::streams::{Crowded, Slot, Streams};
+use crate::os::clock;
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use lictor_api::call::subscription::{Subscription, Watch};
+use lictor_api::call::{Call, Reply};
+use lictor_api::host::Host as _;
+use lictor_base::backoff::Backoff;
+use lictor_base::sync::lock;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::task::JoinSet;
+use tokio::time::{Interval, MissedTickBehavior};
+
+/// Maximum number of queued answers for one stream.
+const ANSWERS_MAX: usize = 8;
+/// Time between two looks at a watch that cannot be waited for.
+const POLL: Duration = Duration::from_secs(1);
+/// The rest after an answer about the whole catalog: short enough for a change to be shown within a second.
+const REST: Duration = Duration::from_millis(500);
+/// Size of an answer for which a stream rests once more, and the maximum number of rests. A large answer takes much work to
+/// write and to compare.
+const BYTES_A_REST: usize = 1 << 20;
+const RESTS_MAX: usize = 20;
+/// How long a leader may take to say how the servers are.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without events after which a comment is sent.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// First pause after a failed read.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const RETRY: Backoff = Backoff::new(PAUSE_MIN, Duration::from_secs(30));
+
+/// What a task reports to the stream.
+#[derive(Debug)]
+enum News {
+    Answer(usize, Reply),
+    /// A watch cannot be read for now.
+    Trouble(String),
+}
+
+/// Opens a stream.
+pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<Events, Crowded> {
+    let watches = subscription.watches.clone();
+    let slot = dispatcher.streams.enter(dispatcher.rng().number(), subscription)?;
+    let (sender, news) = mpsc::channel(ANSWERS_MAX);
+    let mut tasks = JoinSet::new();
+    for (number, watch) in watches.into_iter().enumerate() {
+        let dispatcher = Arc::clone(dispatcher);
+        let sender = sender.clone();
+        match watch.shape.is_polled() {
+            true => tasks.spawn(poll(dispatcher, number, watch, sender)),
+            false => tasks.spawn(follow(dispatcher, number, watch, sender)),
+        };
+    }
+    let mut beat = tokio::time::interval(HEARTBEAT);
+    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    Ok(Events { slot, streams: Arc::clone(&dispatcher.streams), news, beat, _tasks: tasks })
+}
+
+/// Waits for the next multiple of a span on the agent's clock: streams that rest all look again at the same moment, and share the
+/// answer.
+async fn rest(span: Duration) {
+    tokio::time::sleep(clock::now().until_tick(span)).await;
+}
+
+/// Looks at a watch that cannot be waited for, as long as its stream is open.
+async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<News>) {
+    let fresh = watch.fresh();
+    let mut last = None;
+    loop {
+        let Ok(room) = stream.reserve().await else { return };
+        // A leader that does not answer must not hold up what the others know.
+        let reply = match tokio::time::timeout(LEADER_TIMEOUT, dispatcher.serve(fresh.clone())).await {
+            Ok(reply) if reply.status == 200 => reply,
+            _ => dispatcher.serve(watch.read.clone()).await,
+        };
+        let rests = (1 + reply.body.len() / BYTES_A_REST).min(RESTS_MAX);
+        if reply.status != 200 {
+            let why = String::from_utf8_lossy(&reply.body);
+            room.send(News::Trouble(format!("{}: {} {why}", watch.name, reply.status)));
+        } else if last.as_ref() != Some(&reply.body) {
+            last = Some(reply.body.clone());
+            room.send(News::Answer(number, reply));
+        }
+        rest(POLL * rests as u32).await;
+    }
+}
+
+/// Reads a watch as long as its stream is open.
+async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<News>) {
+    // What all servers must know at once is told by the leader, while there is one: another may lag.
+    let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
+    let mut backoff = RETRY;
+    let secret = || dispatcher.speakers.secret_for(watch.read.secret());
+    loop {
+        let Ok(room) = stream.reserve().await else { return };
+        let begun_with = secret();
+        let mut index = match read(&dispatcher, &watch.read, None).await {
+            Ok((index, reply)) => {
+                room.send(News::Answer(number, reply));
+                index
+            }
+            Err(trouble) => {
+                room.send(News::Trouble(format!("{}: {trouble}", watch.name)));
+                let delay = backoff.delay(&mut dispatcher.rng());
+                tokio::time::sleep(delay).await;
+                continue;
+            }
+        };
+        backoff = RETRY;
+        // Until the client reads too slowly, a read fails, or the agent speaks for it with another token, which may see other rows.
+        while secret() == begun_with {
+            let Ok((risen, reply)) = read(&dispatcher, &next, Some(index)).await else {
+                tokio::time::sleep(PAUSE_MIN).await;
+                break;
+            };
+            let Ok(room) = stream.try_reserve() else { break };
+            let size = reply.body.len();
+            room.send(News::Answer(number, reply));
+            index = risen;
+            if watch.shape.is_broad() {
+                rest(REST * (1 + size / BYTES_A_REST).min(RESTS_MAX) as u32).await;
+            }
+        }
+    }
+}
+
+/// Reads once. Returns the answer with the index to wait on next, or an error text for the client.
+async fn read(dispatcher: &Dispatcher, call: &Call, index: Option<u64>) -> Result<(u64, Reply), String> {
+    let mut call = call.clone();
+    call.params.push("index", index.unwrap_or_default().to_string());
+    let reply = dispatcher.serve(call).await;
+    match reply.index() {
+        Some(index) if matches!(reply.status, 200 | 404) => Ok((index, reply)),
+        _ => Err(format!("{} {}", reply.status, String::from_utf8_lossy(&reply.body))),
+    }
+}
+
+/// The events of one stream, as the body of a response.
+#[derive(Debug)]
+pub struct Events {
+    slot: Slot,
+    streams: Arc<Streams>,
+    news: Receiver<News>,
+    beat: Interval,
+    _tasks: JoinSet<()>,
+}
+
+impl Drop for Events {
+    fn drop(&mut self) {
+        self.streams.leave(&self.slot);
+    }
+}
+
+impl Events {
+    /// The text to send for it; `None` when another stream has taken over the feed.
+    fn say(&self, news: News) -> Option<String> {
+        let mut slot = lock(&self.slot);
+        let feed = slot.as_mut()?;
+        Some(match news {
+            News::Answer(watch, reply) => {
+                feed.answered(watch, &reply).unwrap_or_else(|strange| comment(&strange.to_string()))
+            }
+            News::Trouble(text) => comment(&text),
+        })
+    }
+}
+
+fn comment(text: &str) -> String {
+    format!(": {}\n\n", text.replace(['\n', '\r'], " "))
+}
+
+impl Body for Events {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        loop {
+            let text = match self.news.poll_recv(context) {
+                Poll::Ready(Some(news)) => match self.say(news) {
+                    Some(text) => text,
+                    None => return Poll::Ready(None),
+                },
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => {
+                    // The first tick comes at once, so that a client sees that it is connected.
+                    ready!(self.beat.poll_tick(context));
+                    if lock(&self.slot).is_none() {
+                        return Poll::Ready(None);
+                    }
+                    ":\n\n".to_owned()
+                }
+            };
+            if !text.is_empty() {
+                self.beat.reset();
+                return Poll::Ready(Some(Ok(Frame::data(text.into()))));
+            }
+        }
+    }
+}

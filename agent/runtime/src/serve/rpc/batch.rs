@@ -1,0 +1,108 @@
+//! Serves the calls of a batch.
+
+use super::{BODY_TIMEOUT, Connection};
+use crate::body::pieces::Pieces;
+use crate::body::slices::Slices;
+use crate::body::{BadBody, Frames, frame};
+use crate::os::task;
+use crate::rpc::batch::CALLS_MAX;
+use bytes::Bytes;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use lictor_api::port::{MESSAGE_MAX, PortError, Unary};
+use lictor_api::rpc::{Answered, Message};
+use lictor_core::unserved::Unserved;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+/// Returns the body of the response, once the first call is done.
+pub(super) async fn serve(body: Incoming, connection: &Arc<Connection>) -> Result<Either<Slices, Pieces>, PortError> {
+    // It is taken first, since it also covers the memory of the requests.
+    let mut room = Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
+    let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BadBody::Broken))??;
+    drop(room.split(CALLS_MAX - requests.len()));
+    let call = |(request, position)| respond(Arc::clone(connection), position, request);
+    let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
+    let first = ready(&mut calls, &mut room).await.unwrap_or_default();
+    if calls.is_empty() {
+        return Ok(Either::Left(first.into()));
+    }
+    let (sender, queue) = mpsc::channel(CALLS_MAX);
+    task::spawn(async move {
+        let rest = async {
+            while let Some(frames) = ready(&mut calls, &mut room).await {
+                let _ = sender.send(Ok(Some(frames))).await;
+            }
+            let _ = sender.send(Ok(None)).await;
+        };
+        tokio::select! {
+            () = rest => {}
+            () = sender.closed() => {}
+        }
+    });
+    Ok(Either::Right(Pieces::fed(queue).after(first)))
+}
+
+async fn read(body: Incoming) -> Result<Vec<Bytes>, BadBody> {
+    let mut frames = Frames::new(body, MESSAGE_MAX);
+    let mut requests = Vec::new();
+    while let Some(request) = frames.next().await? {
+        if requests.len() == CALLS_MAX {
+            return Err(BadBody::TooLong);
+        }
+        requests.push(request);
+    }
+    Ok(requests)
+}
+
+/// The frame that answers one call. An error is reported when the call is repeated by itself.
+async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> Bytes {
+    let served = connection.serve(Unary::BatchedCall, request).await;
+    let Message([head, body]) = served.unwrap_or_else(|_| Answered::Unserved(Unserved::Busy).into());
+    frame(&[&[position][..], &head, &body].concat())
+}
+
+/// Waits for a call, and returns the frames of all that are done. `None` if none is left.
+async fn ready(
+    calls: &mut FuturesUnordered<impl Future<Output = Bytes>>,
+    room: &mut OwnedSemaphorePermit,
+) -> Option<Bytes> {
+    let open = calls.len();
+    let mut frames = Vec::from(calls.next().await?);
+    while let Some(frame) = calls.next().now_or_never().flatten() {
+        frames.extend_from_slice(&frame);
+    }
+    Some(Bytes::from_owner(Responses { frames, _room: room.split(open - calls.len()) }))
+}
+
+/// Keeps the room of its calls until it is sent, so that a client that does not read cannot pile up responses.
+struct Responses {
+    frames: Vec<u8>,
+    _room: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Responses {
+    fn as_ref(&self) -> &[u8] {
+        &self.frames
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn a_call_keeps_its_room_until_its_response_is_sent() {
+        let batched = Arc::new(Semaphore::new(3));
+        let mut room = Arc::clone(&batched).try_acquire_many_owned(3).unwrap();
+        let call = async |is_done| if is_done { Bytes::from_static(b"x") } else { std::future::pending().await };
+        let mut calls = [true, false, true].into_iter().map(call).collect();
+        let frames = ready(&mut calls, &mut room).await.unwrap();
+        assert_eq!((&frames[..], batched.available_permits()), (&b"xx"[..], 0));
+        drop(frames);
+        assert_eq!(batched.available_permits(), 2);
+    }
+}

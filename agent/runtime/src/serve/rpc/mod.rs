@@ -1,0 +1,411 @@
+//! The server port: accepts connections, greets, and passes requests to the agent.
+
+mod batch;
+mod follow;
+mod subscription;
+
+use crate::body::pieces::Pieces;
+use crate::body::slices::Slices;
+use crate::body::{BadBody, Frames, frame, whole};
+use crate::driver::dispatch::Dispatcher;
+use crate::handle::mailbox::Lane;
+use crate::limits::pacing::{self, PacedBody, Pacer};
+use crate::net::silence::unless_silent;
+use crate::net::{dial, listener};
+use crate::os::throttle::throttled;
+use crate::os::{clock, task};
+use crate::telemetry::meter::Event as Figure;
+use crate::tls::Tls;
+use crate::tls::session::{CHECK_INTERVAL, Session};
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::Either;
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::port::enrol::{self, NotEnrolled};
+use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
+use lictor_api::rpc::views::Content;
+use lictor_api::rpc::wan::Greeting;
+use lictor_api::rpc::{
+    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, Saved,
+    Signature,
+};
+use lictor_catalog::store::Restore;
+use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_consensus::{EngineId, Envelope};
+use lictor_core::event::Event;
+use lictor_core::unserved::Unserved;
+use lictor_gossip::Lineage;
+use serde::de::DeserializeOwned;
+use socket2::{SockRef, Socket};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+/// Maximum number of connections; further ones wait in the kernel's queue.
+const CONNECTIONS_MAX: usize = 16_384;
+/// Maximum number of concurrent calls on one connection. HTTP/2 itself refuses further ones, which then surely had no
+/// effect.
+const STREAMS_MAX: u32 = 16_384;
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Client agents are many, so they are mostly left to [`dial::keep_alive`].
+const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
+/// Maximum time until a connection has passed the greeting.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
+const UNVERIFIED_STREAMS_MAX: u32 = 2;
+/// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
+const ENROLMENT_MAX: usize = 32 << 10;
+/// Maximum size of the large requests that all client agents have in progress, in bytes.
+const BYTES_MAX: usize = 96 << 20;
+/// Maximum time until the body of a request is complete.
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
+const DRAIN: Duration = Duration::from_secs(60);
+
+/// What the requests of one connection share.
+pub(super) struct Connection {
+    dispatcher: Arc<Dispatcher>,
+    caller: Caller,
+    session: Session,
+    /// What is left of [`BYTES_MAX`].
+    bytes: Arc<Semaphore>,
+    /// Room for calls in batches.
+    pub(super) batched: Arc<Semaphore>,
+    /// Held until the greeting shows whether the caller is of another datacenter.
+    socket: ArcSwapOption<Socket>,
+    pacer: Pacer,
+}
+
+/// Serves the port until the task is dropped, or the agent is about to stop.
+pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let bytes = Arc::new(Semaphore::new(BYTES_MAX));
+    let mut stopping = dispatcher.handle.stopping.subscribe();
+    loop {
+        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+        let (stream, _) = tokio::select! {
+            client = listener::next_client(|| listener.accept()) => client,
+            _ = stopping.changed() => return,
+        };
+        let stopping = stopping.clone();
+        dispatcher.handle.meter.count(Figure::RpcAccept, 1);
+        let dispatcher = Arc::clone(&dispatcher);
+        let tls = Arc::clone(&tls);
+        let bytes = Arc::clone(&bytes);
+        task::spawn(async move {
+            connection(stream, dispatcher, &tls, bytes, stopping).await;
+            drop(place);
+        });
+    }
+}
+
+async fn connection(
+    stream: TcpStream,
+    dispatcher: Arc<Dispatcher>,
+    tls: &Tls,
+    bytes: Arc<Semaphore>,
+    mut stopping: watch::Receiver<()>,
+) {
+    let _ = stream.set_nodelay(true);
+    let socket = ArcSwapOption::<Socket>::from_pointee(SockRef::from(&stream).try_clone().ok());
+    let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
+    let caller = Caller::new(session.peer(), session.encrypted);
+    let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
+    let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
+    if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
+        // Earlier releases do not reset a connection that they give up, and its writes arrive while this end is open.
+        let _ = dial::keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
+    }
+    let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
+    let connection =
+        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default() });
+    let Connection { caller, session, .. } = &*connection;
+    let service = service_fn({
+        let connection = Arc::clone(&connection);
+        move |request: Request<Incoming>| {
+            let connection = Arc::clone(&connection);
+            // Boxed, since hyper and tokio would each copy it several times.
+            Box::pin(async move {
+                Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
+            })
+        }
+    });
+    let mut serving = pin!(
+        hyper::server::conn::http2::Builder::new(task::Executor)
+            .timer(TokioTimer::new())
+            .keep_alive_interval(if is_client { CLIENT_KEEP_ALIVE } else { KEEP_ALIVE })
+            .keep_alive_timeout(KEEP_ALIVE)
+            .max_concurrent_streams(streams_max)
+            // HTTP/2 treats many cancelled calls as an attack. Here the callers are agents, whose clients may all go
+            // away at once; connections without a valid greeting are closed soon.
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_local_error_reset_streams(None)
+            .serve_connection(TokioIo::new(stream), service)
+    );
+    let drained = pin!(async {
+        let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
+        tokio::select! {
+            _ = serving.as_mut() => return,
+            _ = timeout(open_for, stopping.changed()) => {}
+        }
+        // The caller learns which requests were not read, and may send those elsewhere.
+        serving.as_mut().graceful_shutdown();
+        let _ = serving.await;
+    });
+    tokio::select! {
+        () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), GREETING_TIMEOUT) => {}
+        () = session.ended(tls) => {}
+        () = connection.revoked() => {}
+    }
+}
+
+impl Connection {
+    /// Completes when the caller's certificate is revoked.
+    async fn revoked(&self) {
+        if !self.caller.is_revocable() {
+            return std::future::pending().await;
+        }
+        loop {
+            sleep(clock::now().until_tick(CHECK_INTERVAL)).await;
+            if self.caller.check_revocation(&*self.dispatcher).is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: there is no room for it.
+    async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BadBody> {
+        let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+        let length = declared.unwrap_or(max).min(max);
+        // Servers forward what they have counted, and callers without a certificate must not take the agents' room.
+        let counts = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
+        let permits = if counts { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
+        let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
+        let _in_flight = self.dispatcher.handle.in_flight.subscribe();
+        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BadBody::Broken))??, permit)))
+    }
+
+    async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
+        let (body, _permit) = self.read(body, max).await?.ok_or(Unserved::Busy)?;
+        Ok(rpc::decode_request(&body)?)
+    }
+
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Message, PortError> {
+        let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
+            return request.busy().map(Message::from);
+        };
+        self.serve(request, body).await
+    }
+
+    pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
+        // Idle agents poll these, which would drown the metric.
+        if !matches!(request, Unary::Registration | Unary::Status) {
+            self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
+        }
+        port::serve(&*self.dispatcher, &self.caller, request, body).await
+    }
+
+    /// A response that names this server's leader.
+    fn with_leader(&self, body: Either<Slices, Pieces>) -> Answer {
+        let mut response = Response::new(Either::Left(body));
+        let leader = self.dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
+        if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
+            response.headers_mut().insert(LEADER, leader);
+        }
+        response
+    }
+}
+
+type Answer = Response<Either<Either<Slices, Pieces>, PacedBody>>;
+
+fn streamed(body: Pieces) -> Answer {
+    Response::new(Either::Left(Either::Right(body)))
+}
+
+fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
+    let mut response = Response::new(Either::Left(Either::Left(Slices::from(body.into()))));
+    *response.status_mut() = status;
+    response
+}
+
+async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Result<Answer, PortError> {
+    let Connection { dispatcher, caller, .. } = &**connection;
+    let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
+    let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
+    if let Some(lineage) = request.headers().get(LINEAGE).and_then(|text| Lineage::parse(text.to_str().ok()?)) {
+        caller.set_lineage(lineage);
+    }
+    let body = request.into_body();
+    Ok(match endpoint {
+        Endpoint::Certificate => {
+            given(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+        }
+        Endpoint::Settings => {
+            Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
+        }
+        Endpoint::Hello => {
+            connection.socket.store(None);
+            let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
+            greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
+            reply(StatusCode::OK, Paths::of_this_release())
+        }
+        Endpoint::RemoteHello => {
+            connection.socket.swap(None).iter().for_each(|socket| pacing::limit_unsent(socket));
+            let greeting: Greeting = connection.message(body, MESSAGE_MAX).await?;
+            let is_server = connection.session.is_server_of(&greeting.from.datacenter);
+            let greeted = caller.greet_remote(&dispatcher.handle.facts.config.datacenter, greeting, is_server);
+            greeted.inspect_err(|refusal| throttled!(warn, "refused another datacenter: {refusal}"))?;
+            reply(StatusCode::OK, Paths::of_this_release())
+        }
+        Endpoint::RelaySave => {
+            let (asked, token, datacenter): (AskedToSave, String, String) =
+                connection.message(body, MESSAGE_MAX).await?;
+            match Box::pin(dispatcher.save_remote(&datacenter, asked.consistency, &token)).await {
+                Ok(backup) => archive(backup),
+                Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
+            }
+        }
+        Endpoint::Unary(request @ Unary::Remote { .. }) => {
+            Response::new(Either::Right(connection.pacer.pace(connection.unary(request, body).await?.0)))
+        }
+        Endpoint::Unary(request) => {
+            connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))
+        }
+        Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
+        Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
+        Endpoint::Subscribe { format, status } => {
+            let connection = Arc::clone(connection);
+            let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
+            streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
+        }
+        Endpoint::Save { token } => save(body, token, connection).await?,
+        Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
+        Endpoint::State => state(body, dispatcher, caller).await?,
+        Endpoint::Bootstrap => bootstrap(body, connection).await?,
+        Endpoint::Replica => {
+            let report = connection.message(body, MESSAGE_MAX).await?;
+            let _ = dispatcher.handle.mailbox.push(Lane::Consensus, Event::Report(report));
+            reply(StatusCode::OK, Bytes::new())
+        }
+    })
+}
+
+impl From<BadBody> for PortError {
+    fn from(_: BadBody) -> Self {
+        Malformed.into()
+    }
+}
+
+fn refusal(why: &PortError) -> Answer {
+    let status = match why {
+        PortError::Path(_) => StatusCode::NOT_FOUND,
+        PortError::Malformed(_) => StatusCode::BAD_REQUEST,
+        PortError::Unserved(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::FORBIDDEN,
+    };
+    reply(status, why.to_string())
+}
+
+/// What an agent gets that is new, or why not.
+fn given<T: Into<Bytes>>(given: Result<T, NotEnrolled>) -> Answer {
+    match given {
+        Ok(given) => reply(StatusCode::OK, given),
+        Err(NotEnrolled::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
+    }
+}
+
+/// Settings come from the leader, which may be another server.
+async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> Answer {
+    let key = dispatcher.handle.gossip_key.load_full();
+    let settings = enrol::settings_for(dispatcher, &asked, machine, key.as_deref()).await;
+    let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
+    match (settings, leader) {
+        (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !asked.passed => {
+            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..asked }, machine).await {
+                Ok(settings) => reply(StatusCode::OK, settings),
+                Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
+                Err(Failed::NotSent | Failed::Lost) => given::<Bytes>(Err(Unserved::NoLeader.into())),
+            }
+        }
+        (settings, _) => given(settings),
+    }
+}
+
+fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
+    frame(&rpc::encode(&head))
+}
+
+fn archive((saved, archive): (Saved, Pieces)) -> Answer {
+    streamed(archive.after(backup_head(Ok(saved))))
+}
+
+async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
+    let (asked, token) = port::with_token(&body, token)?;
+    Ok(match connection.dispatcher.save_forwarded(asked, &token).await {
+        Ok(Ok(backup)) => archive(backup),
+        Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
+        Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
+    })
+}
+
+/// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
+/// knows this address, but means the server that had it before.
+async fn sender(frames: &mut Frames<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BadBody> {
+    let signature: Signature = rpc::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BadBody::Broken) }
+}
+
+async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
+    let mut frames = Frames::new(body, ENVELOPE_MAX);
+    let from = sender(&mut frames, dispatcher).await?;
+    // A sender without a cluster has nothing to send. Once it joins one, it greets again.
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    while let Some(bytes) = frames.next().await? {
+        let envelope = Envelope::decode(&bytes).or(Err(BadBody::Broken))?;
+        // A full lane drops the message: Raft repeats what matters.
+        let _ =
+            dispatcher.handle.mailbox.push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: None });
+    }
+    Ok(reply(StatusCode::OK, Bytes::new()))
+}
+
+async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
+    let mut frames = Frames::new(body, ENVELOPE_MAX);
+    let from = sender(&mut frames, dispatcher).await?;
+    // As above: a sender without a cluster has nothing to send.
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    let envelope = Envelope::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    let mut restore = Restore::new();
+    while let Some(chunk) = frames.rest().await? {
+        if let Err(damaged) = restore.feed(&chunk) {
+            throttled!(warn, "a state sent by a peer is damaged: {damaged}");
+            return Err(BadBody::Broken);
+        }
+    }
+    let store = restore.finish().or(Err(BadBody::Broken))?;
+    match dispatcher
+        .handle
+        .mailbox
+        .push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) })
+    {
+        Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),
+        Err(_) => Ok(reply(StatusCode::TOO_MANY_REQUESTS, Unserved::Busy.to_string())),
+    }
+}
+
+async fn bootstrap(body: Incoming, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, 1 << 20).await?.ok_or(Unserved::Busy)?;
+    let message = BootstrapMessage::decode(&body).ok_or(Malformed)?;
+    let _ = connection.dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
+    Ok(reply(StatusCode::OK, Bytes::new()))
+}

@@ -1,0 +1,60 @@
+//! The server's end of a subscription.
+
+use crate::body::pieces::{Piece, Pieces};
+use crate::body::{BadBody, Frames, frame};
+use crate::driver::dispatch::Dispatcher;
+use crate::os::task;
+use crate::rpc::subscription::QUEUE;
+use bytes::Bytes;
+use hyper::body::Incoming;
+use lictor_api::cache::views;
+use lictor_api::rpc::views::{Content, Duplex};
+use lictor_api::rpc::{self, Failed};
+use lictor_core::view::View;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use tokio::sync::mpsc::{self, Sender};
+
+/// Maximum size of a client's frame, in bytes: a token, or a name.
+const REQUEST_MAX: usize = 1100;
+
+pub(super) struct ServerEnd {
+    requests: Frames<Incoming>,
+    responses: Sender<Piece>,
+}
+
+impl ServerEnd {
+    /// Returns the stream, the client's token, and the body of the response.
+    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, Pieces), BadBody> {
+        let mut requests = Frames::new(body, REQUEST_MAX);
+        let token = rpc::decode(&requests.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+        let (responses, queue) = mpsc::channel(QUEUE);
+        Ok((Self { requests, responses }, token, Pieces::fed(queue)))
+    }
+}
+
+impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
+    async fn send(&mut self, message: Bytes) -> Result<(), Failed> {
+        self.responses.send(Ok(Some(frame(&message)))).await.or(Err(Failed::Lost))
+    }
+
+    async fn receive(&mut self) -> Result<T, Failed> {
+        rpc::decode(&self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?).or(Err(Failed::Lost))
+    }
+}
+
+/// Serves a subscription in a task of its own, and returns the body of the response.
+pub(super) async fn serve(
+    body: Incoming,
+    format: views::Format,
+    heartbeat: impl Fn(&View) -> Content + Send + 'static,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<Pieces, BadBody> {
+    let (stream, token, response) = ServerEnd::accept(body).await?;
+    let dispatcher = Arc::clone(dispatcher);
+    // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
+    task::spawn(tokio::task::unconstrained(async move {
+        views::subscription(&*dispatcher, &token, format, heartbeat, stream).await
+    }));
+    Ok(response)
+}

@@ -1,0 +1,101 @@
+//! The layers inside a crate, and the crates that do no I/O. Cargo enforces the layers between crates.
+
+use crate::{check, root, sources};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it.
+const LAYERS: [(&str, &[&[&str]]); 2] = [
+    (
+        "agent/api/src/",
+        &[
+            &["lib"],
+            &["compat"],
+            &["tasks", "port"],
+            &["dispatch"],
+            &["cache"],
+            &["wan"],
+            &["authorize"],
+            &["forward"],
+            &["host"],
+            &["state"],
+            &["hub", "rpc"],
+            &["http"],
+            &["call"],
+            &["acl"],
+            &["ca", "conditions"],
+        ],
+    ),
+    (
+        "agent/core/src/",
+        &[
+            &["lib"],
+            &["agent"],
+            &["wan"],
+            &["event"],
+            &["act", "owned", "server"],
+            &["effect"],
+            &["archive"],
+            &["view"],
+            &["conditions", "order", "report", "unserved", "upgrade"],
+        ],
+    ),
+];
+
+/// The modules of those crates that log. Scripts filter by a line's module, so a line that moves names a `target`.
+const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "state", "tasks", "wan"];
+
+/// The modules of its own crate that a file names, its tests not counted.
+fn named(text: &str) -> BTreeSet<&str> {
+    let product = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code = product.lines().filter(|line| !line.trim_start().starts_with("//"));
+    code.flat_map(|line| line.split("crate::").skip(1))
+        .flat_map(|rest| match rest.strip_prefix('{') {
+            Some(list) => list.split(',').map(str::trim_start).collect(),
+            None => vec![rest],
+        })
+        .map(|name| name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default())
+        .collect()
+}
+
+/// The top-level module of a file, and the layers of its crate.
+fn module_of(path: &str) -> Option<(&str, &'static [&'static [&'static str]])> {
+    LAYERS.iter().find_map(|(dir, layers)| Some((path.strip_prefix(dir)?.split(['/', '.']).next()?, *layers)))
+}
+
+#[test]
+fn modules_use_only_lower_layers() {
+    let mut complaints = Vec::new();
+    for (path, text) in sources().iter().filter(|(path, _)| !path.contains("/tests/") && !path.ends_with("tests.rs")) {
+        let Some((module, layers)) = module_of(path) else { continue };
+        let layer_of: BTreeMap<&str, usize> =
+            layers.iter().enumerate().flat_map(|(layer, names)| names.iter().map(move |name| (*name, layer))).collect();
+        let Some(layer) = layer_of.get(module) else {
+            complaints.push(format!("{path}: {module} has no layer yet"));
+            continue;
+        };
+        let is_above = |other: &&str| *other != module && layer_of.get(other).is_some_and(|theirs| theirs <= layer);
+        complaints.extend(named(text).into_iter().filter(is_above).map(|other| format!("{path} uses {other}")));
+    }
+    check("a module may use only lower layers (agent/tests/tidy/layers.rs):", &complaints);
+}
+
+#[test]
+fn crates_below_the_runtime_have_no_async_io() {
+    let mut complaints = Vec::new();
+    for name in ["notation", "base", "gossip", "consensus", "local", "config", "core", "pki", "api", "migrate", "sim"] {
+        let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
+        let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
+        let sources = sources().into_iter().filter(|(path, _)| path.starts_with(&format!("agent/{name}/")));
+        complaints.extend(sources.filter(|(_, text)| text.contains("lictor_dns::server")).map(|(path, _)| path));
+        complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
+    }
+    check("the simulator must be able to drive these crates:", &complaints);
+}
+
+#[test]
+fn log_lines_come_from_known_modules() {
+    let sources = sources();
+    let logging = sources.iter().filter(|(_, text)| text.contains("tracing::"));
+    let modules: BTreeSet<&str> = logging.filter_map(|(path, _)| Some(module_of(path)?.0)).collect();
+    assert_eq!(Vec::from_iter(modules), LOGGING, "scripts filter by the module of a line");
+}
