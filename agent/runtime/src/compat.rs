@@ -1,12 +1,12 @@
 //! Released items that the agent itself no longer uses.
 
-use crate::assemble::{self, Running};
+use crate::assemble::{self, RunningAgent};
 use crate::driver::dispatch::{Dispatcher, Leaves};
 use crate::driver::hub::Hub;
 use crate::handle::Handle;
-use crate::reload::Live;
+use crate::reload::Reloadable;
 use crate::rpc::client::Client;
-use crate::storage::tokens::Kept;
+use crate::storage::tokens::TokenFile;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 ///
 /// # Errors
 /// A sentence that names the cause and the remedy.
-pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
+pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<RunningAgent, String> {
     assemble::start(config, &Options::from_debug(config), MeshBootstrap::default(), WanConfig::defaults(config), log)
         .await
 }
@@ -36,7 +36,7 @@ impl Leaves {
     }
 }
 
-impl Live {
+impl Reloadable {
     /// # Errors
     /// When a domain for DNS is not valid.
     pub fn new(
@@ -57,7 +57,7 @@ impl Dispatcher {
         monitor: Arc<Monitor>,
         rng: Rng,
         reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
-        files: (Option<Kept>, Option<Audit>),
+        files: (Option<TokenFile>, Option<Audit>),
     ) -> Self {
         let config = &handle.facts.config;
         let state = assemble::state(Options::from_debug(config), &WanConfig::defaults(config));

@@ -1,7 +1,7 @@
 //! An agent inside another command. It has its own threads, handles no signals, and prints nothing.
 
 use crate::os::clock;
-use crate::reload::Configured;
+use crate::reload::ConfigSource;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
 use crate::{LAST_WORDS, STOP_TIMEOUT, Started, Wakeup};
@@ -39,7 +39,7 @@ impl EmbeddedAgent {
     /// When the system gives no thread.
     pub fn spawn(
         config: Resolved,
-        sources: Box<dyn Configured + Send>,
+        sources: Box<dyn ConfigSource + Send>,
         log: (Arc<Monitor>, SetLevel),
     ) -> io::Result<Self> {
         let (states, state) = watch::channel(State::Starting);

@@ -33,7 +33,7 @@ pub mod storage;
 pub mod telemetry;
 pub mod tls;
 
-use assemble::Running;
+use assemble::RunningAgent;
 use background::enrol;
 use lictor_api::call::Act;
 use lictor_config::{LogLevel, Resolved, WanConfig};
@@ -41,11 +41,11 @@ use lictor_core::agent;
 use lictor_core::effect::{Answer, Ending};
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use os::signals::Signals;
-use os::{clock, manager};
-use reload::Configured;
+use os::{clock, service_manager};
+use reload::ConfigSource;
 use reload::reloader::Reloader;
-use serve::http::figures;
 use serve::http::local::LocalApi;
+use serve::http::metrics;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -65,7 +65,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs an agent until it is stopped. The exit code is Consul's: 0 after a graceful leave, else 1.
 #[must_use]
-pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
+pub fn run(config: Resolved, sources: Box<dyn ConfigSource>) -> ExitCode {
     let (log, runtime) = match log::start(&config.log).and_then(|log| Ok((log, new_runtime()?))) {
         Ok(started) => started,
         Err(problem) => return refuse(&problem),
@@ -89,7 +89,7 @@ pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
     runtime.shutdown_timeout(STOP_TIMEOUT);
     code.unwrap_or_else(|problem: String| {
         let code = refuse(&problem);
-        manager::start_failed(|| net::address::lacks_any(&addresses));
+        service_manager::start_failed(|| net::address::lacks_any(&addresses));
         code
     })
 }
@@ -112,7 +112,7 @@ fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
 struct Started {
     /// With what the servers have added, and without the definitions of services and checks.
     config: Resolved,
-    running: Running,
+    running: RunningAgent,
     reloader: Reloader,
     _pid_file: Option<PidFile>,
 }
@@ -127,7 +127,7 @@ impl Started {
     /// Enrols the agent if necessary, and starts it.
     async fn new(
         mut config: Resolved,
-        mut sources: Box<dyn Configured>,
+        mut sources: Box<dyn ConfigSource>,
         log: (Arc<Monitor>, log::SetLevel),
     ) -> Result<Self, String> {
         lictor_pki::install_provider();
@@ -152,7 +152,7 @@ impl Started {
     /// Performs reloads until the agent ends or `interrupt` completes. A reload in progress is finished first.
     async fn serve<T>(&mut self, interrupt: impl Future<Output = T>) -> Wakeup<T> {
         let Self { config, running, reloader, .. } = self;
-        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::LOOK));
+        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::POLL_INTERVAL));
         loop {
             tokio::select! {
                 value = &mut interrupt => return Wakeup::Interrupted(value),
@@ -236,11 +236,11 @@ async fn until_the_end(mut agent: Started, mut commands: Signals, mut stops: Sig
         };
         match agent.serve(signal).await {
             Wakeup::Interrupted(SIGHUP) => drop(agent.reloader.reload(&agent.running.live).await),
-            Wakeup::Interrupted(SIGUSR1) => console::write(LogLevel::Info, &figures::dump(&agent.running.handle)),
+            Wakeup::Interrupted(SIGUSR1) => console::write(LogLevel::Info, &metrics::dump(&agent.running.handle)),
             Wakeup::Interrupted(SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
             Wakeup::Interrupted(_) => break agent.config.leave.leave_on_terminate,
             Wakeup::Ended(ending) => {
-                manager::stopping();
+                service_manager::stopping();
                 tokio::time::sleep(LAST_WORDS).await;
                 if ending == Some(Ending::Left) {
                     have_left(&agent, &mut stops).await;
@@ -249,7 +249,7 @@ async fn until_the_end(mut agent: Started, mut commands: Signals, mut stops: Sig
             }
         }
     };
-    manager::stopping();
+    service_manager::stopping();
     if leaves {
         return leave(agent, stops).await;
     }

@@ -34,7 +34,7 @@ pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all};
 use lictor_mesh::Agent;
-use lictor_runtime::os::limits::OpenFiles;
+use lictor_runtime::os::open_files::OpenFiles;
 use mesh::Mesh;
 use program::Program;
 use proxy::Proxy;

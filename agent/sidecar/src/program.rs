@@ -1,7 +1,7 @@
 //! The supervised program and its process group.
 
 use crate::error::Error;
-use lictor_runtime::os::limits::{self, OpenFiles};
+use lictor_runtime::os::open_files::{self, OpenFiles};
 use lictor_runtime::os::{process, watchdog};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
@@ -47,7 +47,7 @@ impl Program {
     /// `grace` applies if the sidecar is killed.
     pub(crate) fn start(&self, grace: Duration) -> Result<Child, Error> {
         let failed = |source| Error::Program { program: self.name.clone(), source };
-        let command = limits::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
+        let command = open_files::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
         let mut command = tokio::process::Command::from(command);
         // In its own group, the program does not get a signal for the sidecar's group before the drain. But only the
         // foreground group can read from a terminal.

@@ -8,7 +8,7 @@ use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
 use lictor_mesh::{Agent, AgentError, knows_leader};
-use lictor_runtime::os::limits::has_sockets_from_systemd;
+use lictor_runtime::os::open_files::has_sockets_from_systemd;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;

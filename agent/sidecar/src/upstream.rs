@@ -11,7 +11,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
-use lictor_runtime::os::lack::Seldom;
+use lictor_runtime::os::exhaustion::OncePerMinute;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ pub(crate) struct Upstream {
     /// Maximum number of requests or connections in progress.
     active_max: u64,
     state: Mutex<State>,
-    warnings: Seldom,
+    warnings: OncePerMinute,
 }
 
 struct State {
@@ -89,7 +89,7 @@ impl Upstream {
             tls: None,
             active_max: u64::MAX,
             state: Mutex::new(state),
-            warnings: Seldom::new(),
+            warnings: OncePerMinute::new(),
         }
     }
 

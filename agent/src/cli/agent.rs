@@ -8,8 +8,8 @@ use lictor_config::entries::MeshBootstrap;
 use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::console;
-use lictor_runtime::os::{manager, signals};
-use lictor_runtime::reload::Configured;
+use lictor_runtime::os::{service_manager, signals};
+use lictor_runtime::reload::ConfigSource;
 use lictor_runtime::serve::http::local::LocalApi;
 use std::process::ExitCode;
 
@@ -32,7 +32,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
                 matches!(&error, ConfigError::NoAddress { candidates, .. } if candidates.len() > 1);
             let code = refuse(error.into());
             // What is valid on another machine may become valid here with the next address.
-            manager::start_failed(|| !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok());
+            service_manager::start_failed(|| {
+                !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok()
+            });
             code
         }
     }
@@ -51,7 +53,7 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
 }
 
 /// Validates the configured watches. They start with the agent, and end when the result is dropped.
-pub(crate) fn follow(sources: Sources, resolved: &Resolved) -> Result<Box<dyn Configured + Send>, Failure> {
+pub(crate) fn follow(sources: Sources, resolved: &Resolved) -> Result<Box<dyn ConfigSource + Send>, Failure> {
     watches::read(resolved)?;
     Ok(Box::new(Followed { sources, watches: None }))
 }
@@ -63,7 +65,7 @@ struct Followed {
     watches: Option<Watches>,
 }
 
-impl Configured for Followed {
+impl ConfigSource for Followed {
     /// Also starts and stops watches. If one of them is not valid, all stay as they are.
     fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded> {
         let refused = |refused| Reloaded { refused, ..Reloaded::default() };

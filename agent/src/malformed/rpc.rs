@@ -14,7 +14,7 @@ use lictor_catalog::replication::{SharedChange, SharedVersion};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Index, KvCommand, Outcome};
 use lictor_core::unserved::Unserved;
-use lictor_runtime::body::{Frames, frame};
+use lictor_runtime::body::{FrameReader, frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
@@ -131,7 +131,7 @@ pub(super) fn answers() -> Seeds {
 /// allocate memory, and the frames must contain exactly the bytes that were sent.
 pub(super) fn frames(bytes: &[u8]) -> Verdict {
     let read = |size: usize, max: usize| {
-        let mut frames = Frames::new(Pieces { bytes: Bytes::copy_from_slice(bytes), size }, max);
+        let mut frames = FrameReader::new(Pieces { bytes: Bytes::copy_from_slice(bytes), size }, max);
         let mut read = Vec::new();
         loop {
             match now(frames.next()) {

@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use lictor_base::{escape, redact};
-use lictor_runtime::serve::http::typed;
+use lictor_runtime::serve::http::lenient;
 
 /// Text for a log or terminal. It counts as accepted if it needs no change.
 pub(super) fn logged(bytes: &[u8]) -> Verdict {
@@ -14,9 +14,9 @@ pub(super) fn logged(bytes: &[u8]) -> Verdict {
 
 /// The first bytes of an HTTP connection. Only the request line may change.
 pub(super) fn request_line(bytes: &[u8]) -> Verdict {
-    let escaped = typed::escaped(bytes).ok_or("nothing to escape")?;
+    let escaped = lenient::escaped(bytes).ok_or("nothing to escape")?;
     let rest = |bytes: &[u8]| bytes.splitn(2, |byte| *byte == b'\n').nth(1).map(<[u8]>::to_vec);
     assert_eq!(rest(&escaped), rest(bytes));
-    assert_eq!(typed::escaped(&escaped), None);
+    assert_eq!(lenient::escaped(&escaped), None);
     Ok(())
 }

@@ -5,7 +5,7 @@ pub mod acl {
     pub use lictor_runtime::background::acl::keep;
 }
 pub mod assemble {
-    pub use lictor_runtime::assemble::Running;
+    pub use lictor_runtime::assemble::RunningAgent as Running;
     pub use lictor_runtime::compat::start;
 }
 pub mod audit {
@@ -21,7 +21,7 @@ pub mod clock {
     pub use lictor_runtime::os::clock::{now, unix_ms, unix_ms_at_zero};
 }
 pub mod connect {
-    pub use lictor_runtime::background::connect::{Founding, keep};
+    pub use lictor_runtime::background::ca::{RootParameters as Founding, keep};
     pub mod leaves {
         pub use lictor_runtime::driver::dispatch::Leaves;
     }
@@ -43,33 +43,33 @@ pub mod dispatch {
 }
 pub mod dns {
     pub use lictor_api::cache::dns::DnsRows as Held;
-    pub use lictor_runtime::serve::dns::{Rows, Staleness, settings};
+    pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness, settings};
 }
 pub mod enrol {
     pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};
 }
 pub mod figures {
-    pub use lictor_runtime::serve::http::figures::{Figures, dump};
+    pub use lictor_runtime::serve::http::metrics::{MetricsStream as Figures, dump};
 }
 pub mod files {
-    pub use lictor_runtime::storage::files::{Files, Kept};
+    pub use lictor_runtime::storage::writer::{LocalStore as Kept, LocalWriter as Files};
 }
 pub mod follow {
-    pub use lictor_runtime::background::follow::{ClientCache as Followed, restore, run, save};
+    pub use lictor_runtime::background::cache::{ClientCache as Followed, restore, run, save};
 }
 pub mod gossip {
-    pub use lictor_runtime::driver::gossip::{Answers, dial};
+    pub use lictor_runtime::driver::gossip::{PendingResponses as Answers, dial};
     pub use lictor_runtime::serve::gossip::{receive, serve};
 }
 pub mod guarded {
-    pub use lictor_runtime::serve::http::guarded::Guarded;
+    pub use lictor_runtime::serve::http::authorized::AuthorizedBody as Guarded;
 }
 pub mod handle {
     pub use lictor_runtime::handle::Handle;
     pub use lictor_runtime::os::clock::time_until;
 }
 pub mod http {
-    pub use lictor_runtime::limits::connections::Connections;
+    pub use lictor_runtime::limits::connections::ConnectionLimiter as Connections;
     pub use lictor_runtime::serve::http::server::{serve_tcp, serve_unix};
 }
 pub mod hub {
@@ -82,10 +82,12 @@ pub mod keyring {
     pub use lictor_runtime::storage::keyring::{read, write};
 }
 pub mod lack {
-    pub use lictor_runtime::os::lack::{Seldom, of};
+    pub use lictor_runtime::os::exhaustion::{OncePerMinute as Seldom, of};
 }
 pub mod limits {
-    pub use lictor_runtime::os::limits::{OpenFiles, Refusal, become_another, is_reserved};
+    pub use lictor_runtime::os::open_files::{
+        ExecErrorPipe as Refusal, OpenFiles, is_reserved, run_helper as become_another,
+    };
 }
 pub mod linger {
     pub use lictor_runtime::net::linger::{DISCARD_MAX, DISCARD_TIME, close};
@@ -103,39 +105,43 @@ pub mod mailbox {
     pub use lictor_runtime::handle::mailbox::{Full, LANES, Lane, Mailbox};
 }
 pub mod manager {
-    pub use lictor_runtime::background::liveness::show_life;
-    pub use lictor_runtime::os::manager::{ready, reloaded, reloading, stopping};
+    pub use lictor_runtime::background::liveness::notify_watchdog as show_life;
+    pub use lictor_runtime::os::service_manager::{ready, reloaded, reloading, stopping};
 }
 pub mod mdns {
-    pub use lictor_runtime::net::mdns::Neighbours;
+    pub use lictor_runtime::net::mdns::MdnsDiscovery as Neighbours;
 }
 pub mod meter {
     pub use lictor_runtime::background::metrics::run;
-    pub use lictor_runtime::telemetry::meter::{Blocked, Event, Meter};
+    pub use lictor_runtime::telemetry::meter::{BlockingGuard as Blocked, Meter, Metric as Event};
 }
 pub mod monitor {
-    pub use lictor_runtime::telemetry::monitor::{Crowded, Lines, Monitor, Tune};
+    pub use lictor_runtime::telemetry::monitor::{
+        LevelCallback as Tune, LogStream as Lines, Monitor, TooManyListeners as Crowded,
+    };
 }
 pub mod page {
     pub use lictor_runtime::serve::http::page::{about, answer};
 }
 pub mod pieces {
-    pub use lictor_runtime::body::pieces::{Piece, Pieces, Reader, Writer, read};
+    pub use lictor_runtime::body::channel::{ChannelBody as Pieces, Chunk as Piece, Reader, Writer, read};
 }
 pub mod probe {
     pub use lictor_runtime::probe::Prober;
 }
 pub mod rates {
-    pub use lictor_runtime::limits::rates::{Over, Rates};
+    pub use lictor_runtime::limits::rates::{RateExceeded as Over, RateLimiter as Rates};
 }
 pub mod records {
-    pub use lictor_runtime::storage::records::{Records, Unreadable};
+    pub use lictor_runtime::storage::records::{Records, RecordsError as Unreadable};
 }
 pub mod reload {
-    pub use lictor_runtime::reload::{Configured, LOOK, Live, fingerprint};
+    pub use lictor_runtime::reload::{
+        ConfigSource as Configured, POLL_INTERVAL as LOOK, Reloadable as Live, fingerprint,
+    };
 }
 pub mod rpc {
-    pub use lictor_runtime::body::{BadBody, Frames, frame, whole};
+    pub use lictor_runtime::body::{BodyError as BadBody, FrameReader as Frames, frame, whole};
     pub mod client {
         pub use lictor_runtime::rpc::client::Client;
     }
@@ -147,7 +153,7 @@ pub mod rpc {
     }
 }
 pub mod silence {
-    pub use lictor_runtime::net::silence::unless_silent;
+    pub use lictor_runtime::net::idle::unless_silent;
 }
 pub mod sockets {
     pub use lictor_runtime::net::sockets::{BindError, Sockets};
@@ -159,18 +165,18 @@ pub mod syslog {
     pub use lictor_runtime::telemetry::syslog::{SOCKET, Sender};
 }
 pub mod tls {
-    pub use lictor_runtime::tls::{Stream, Tls, TlsError, Trusted, begins_tls, remind};
+    pub use lictor_runtime::tls::{PeerTrust as Trusted, Stream, Tls, TlsError, begins_tls, remind};
 }
 pub mod tokens {
-    pub use lictor_runtime::storage::tokens::Kept;
+    pub use lictor_runtime::storage::tokens::TokenFile as Kept;
 }
 pub mod typed {
-    pub use lictor_runtime::serve::http::typed::AsTyped;
+    pub use lictor_runtime::serve::http::lenient::LenientUrls as AsTyped;
 }
 pub mod watch {
-    pub use lictor_runtime::driver::streams::{Crowded, Streams};
-    pub use lictor_runtime::serve::http::watch::{Events, open};
+    pub use lictor_runtime::driver::streams::{TooManyStreams as Crowded, WatchStreams as Streams};
+    pub use lictor_runtime::serve::http::watch::{EventStream as Events, open};
 }
 pub mod world {
-    pub use lictor_runtime::driver::world::World;
+    pub use lictor_runtime::driver::effects::EffectRunner as World;
 }

@@ -1,9 +1,9 @@
 //! Waits at the start until the machine has an address that other members can reach.
 
-use crate::net::mdns::Neighbours;
+use crate::net::mdns::MdnsDiscovery;
 use crate::net::{dial, join};
 use crate::os::clock;
-use crate::reload::Configured;
+use crate::reload::ConfigSource;
 use lictor_config::Resolved;
 use lictor_config::facts::Facts;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the configuration once its advertised address is one that the other members can reach.
-pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> Result<Resolved, String> {
+pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -> Result<Resolved, String> {
     let start = clock::now();
     let mut rejected = None;
     loop {
@@ -49,7 +49,7 @@ async fn is_usable(config: &Resolved) -> Option<bool> {
         config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
     } else {
         let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
-        join::resolve_configured(&names, &facts, &Neighbours::default()).await.ok()?
+        join::resolve_configured(&names, &facts, &MdnsDiscovery::default()).await.ok()?
     };
     if address.is_loopback() {
         return Some(members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified()));

@@ -2,32 +2,32 @@
 
 pub(crate) mod address;
 
-use crate::background::{acl, conditions, connect, dependencies, enrol, follow, liveness, metrics, statsd};
+use crate::background::{acl, ca, cache, conditions, dependencies, enrol, liveness, metrics, statsd};
 use crate::driver::core;
 use crate::driver::dispatch::Dispatcher;
-use crate::driver::gossip::Answers;
+use crate::driver::effects::EffectRunner;
+use crate::driver::gossip::PendingResponses;
 use crate::driver::hub::Hub;
-use crate::driver::world::World;
 use crate::handle::Handle;
 use crate::net::sockets::Sockets;
-use crate::os::limits::OpenFiles;
-use crate::os::{clock, manager};
+use crate::os::open_files::OpenFiles;
+use crate::os::{clock, service_manager};
 use crate::probe::Prober;
-use crate::reload::Live;
+use crate::reload::Reloadable;
 use crate::remote::issuers::HttpTransport;
 use crate::remote::{consul, vault};
 use crate::rpc::client::Client;
-use crate::serve::dns::Rows;
+use crate::serve::dns::DnsSource;
 use crate::serve::http::server as http;
 use crate::serve::wan::Wan;
 use crate::serve::{gossip, grpc, rpc as server};
 use crate::settings::{owned_settings, role_config};
 use crate::storage::datadir::{self, DataDir};
 use crate::storage::disk::{self, Reopen};
-use crate::storage::files::Files;
 use crate::storage::peers::Peers;
 use crate::storage::records::Records;
-use crate::storage::tokens::Kept as KeptTokens;
+use crate::storage::tokens::TokenFile;
+use crate::storage::writer::LocalWriter;
 use crate::storage::{duplicate, hold, keyring, log_store as storage, takeover};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::SetLevel;
@@ -70,13 +70,13 @@ use uuid::Uuid;
 const RELOADS_MAX: usize = 16;
 
 /// A running agent.
-pub struct Running {
+pub struct RunningAgent {
     pub node_id: Uuid,
     pub handle: Arc<Handle>,
     pub endings: UnboundedReceiver<Ending>,
     /// Requests to read the configuration again, with where the result goes.
     pub reloads: Receiver<oneshot::Sender<Reloaded>>,
-    pub live: Live,
+    pub live: Reloadable,
     hub: Arc<Hub>,
     tasks: JoinSet<()>,
     threads: Vec<JoinHandle<()>>,
@@ -84,7 +84,7 @@ pub struct Running {
     data_dir: Option<DataDir>,
 }
 
-impl Running {
+impl RunningAgent {
     /// Forgets the members that the next start would join.
     pub fn forget_peers(&self) {
         *lock(&self.handle.has_forgotten_peers) = true;
@@ -101,7 +101,7 @@ impl Running {
     /// Stops at once: everything acknowledged is on the disk already.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
         self.live.dispatcher.followed.lock().mark_unsaved();
-        tokio::task::block_in_place(|| follow::save(&self.live.dispatcher));
+        tokio::task::block_in_place(|| cache::save(&self.live.dispatcher));
         self.handle.mailbox.close();
         self.hub.stop();
         self.tasks.abort_all();
@@ -147,7 +147,7 @@ pub(crate) async fn start(
     mesh: MeshBootstrap,
     wan_config: WanConfig,
     (monitor, log_level): (Arc<Monitor>, SetLevel),
-) -> Result<Running, String> {
+) -> Result<RunningAgent, String> {
     let programs = OpenFiles::raise();
     let Own { node_id, starts, mut rng, data_dir } = identify(config)?;
     let keys = keyring::load(config)?;
@@ -158,7 +158,7 @@ pub(crate) async fn start(
     let (grpc, facts) = grpc::Listeners::bind(config, options.grpc().clone()).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
-    manager::loading();
+    service_manager::loading();
     let remembered = config.data_dir.as_deref().map(Peers::read).unwrap_or_default();
     let server = config.server.then(|| start_role(config, data_dir.as_ref(), node_id, rng.split()));
     let (role, log) = server.transpose()?.unzip();
@@ -187,14 +187,14 @@ pub(crate) async fn start(
     let written = (tokens, Audit::open(&config.audit)?);
     let dispatcher =
         Arc::new(Dispatcher::with_state((state, own), waiting, passing, monitor, rng.split(), sender, written));
-    let live = Live::with_options(&dispatcher, config, options, log_level, tls)?;
-    let answers = Arc::new(Answers::default());
+    let live = Reloadable::with_options(&dispatcher, config, options, log_level, tls)?;
+    let answers = Arc::new(PendingResponses::default());
     let mut threads = Vec::new();
     let reopen = || storage::reopening(data_dir.as_ref(), node_id, engine);
     let (disk, thread) = log.map(|log| start_disk(log, reopen(), &handle, endings.clone())).transpose()?.unzip();
     threads.extend(thread);
     let packets = sockets.gossip_udp.try_clone().map_err(|error| format!("a socket cannot be shared: {error}"))?;
-    let world = World {
+    let runner = EffectRunner {
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
         client,
@@ -203,7 +203,7 @@ pub(crate) async fn start(
         answers: Arc::clone(&answers),
         prober: Prober::new(programs, config.check_config.agent_tls.then(|| Arc::clone(&live.tls))),
         disk,
-        files: Files::start(records, Arc::clone(&handle)).map_err(|error| no_thread(&error))?,
+        files: LocalWriter::start(records, Arc::clone(&handle)).map_err(|error| no_thread(&error))?,
         endings: endings.clone(),
         peers: Vec::new(),
     };
@@ -212,9 +212,9 @@ pub(crate) async fn start(
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls, &live.dns);
     wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
-    threads.push(start_core(agent, world, &handle, endings)?);
-    tasks.spawn(liveness::show_life(Arc::clone(&handle)));
-    Ok(Running { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
+    threads.push(start_core(agent, runner, &handle, endings)?);
+    tasks.spawn(liveness::notify_watchdog(Arc::clone(&handle)));
+    Ok(RunningAgent { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
 }
 
 pub(crate) fn state(options: Options, wan: &WanConfig) -> Arc<State> {
@@ -254,10 +254,10 @@ fn searches_first(config: &Resolved) -> bool {
     config.bootstrap_expect == 1 && !config.join.names().is_empty()
 }
 
-type Kept = Vec<(String, Vec<u8>)>;
+type StoredRecords = Vec<(String, Vec<u8>)>;
 
 /// The records of local state with their directory, and what they hold; none under `-dev`.
-fn open_records(data_dir: Option<&DataDir>) -> Result<(Option<(PathBuf, Records)>, Kept), String> {
+fn open_records(data_dir: Option<&DataDir>) -> Result<(Option<(PathBuf, Records)>, StoredRecords), String> {
     let Some(dir) = data_dir else { return Ok((None, Vec::new())) };
     let (mut records, mut kept) = Records::open(dir.records()).map_err(|error| error.to_string())?;
     kept.extend(takeover::registrations(dir.path(), &mut records).map_err(|error| error.to_string())?);
@@ -268,7 +268,7 @@ fn open_records(data_dir: Option<&DataDir>) -> Result<(Option<(PathBuf, Records)
 async fn trusted(
     config: &Resolved,
     facts: &Arc<Facts>,
-    kept: Option<&KeptTokens>,
+    kept: Option<&TokenFile>,
 ) -> Result<(Arc<Tls>, Arc<Client>), String> {
     let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
     let client =
@@ -289,15 +289,15 @@ fn known(config: &Resolved, node_id: Uuid, encrypt: Option<Key>) -> Arc<Facts> {
 }
 
 /// The agent's own tokens that were set over the API, if they outlive the process.
-fn kept_tokens(config: &Resolved, data_dir: Option<&DataDir>) -> Result<Option<KeptTokens>, String> {
+fn kept_tokens(config: &Resolved, data_dir: Option<&DataDir>) -> Result<Option<TokenFile>, String> {
     let kept = data_dir.filter(|_| config.acl.enabled && config.acl.persist);
-    kept.map(|dir| KeptTokens::open(dir.path())).transpose()
+    kept.map(|dir| TokenFile::open(dir.path())).transpose()
 }
 
 /// Starts the thread that steps the agent.
 fn start_core(
     agent: Agent,
-    world: World,
+    runner: EffectRunner,
     handle: &Arc<Handle>,
     endings: UnboundedSender<Ending>,
 ) -> Result<JoinHandle<()>, String> {
@@ -308,7 +308,7 @@ fn start_core(
         // After a panic here the listeners would serve stale data for ever.
         let _guard = guard;
         let _tasks_go_there = runtime.enter();
-        core::run(agent, &handle, world);
+        core::run(agent, &handle, runner);
     };
     std::thread::Builder::new().name("agent".to_owned()).spawn(run).map_err(|error| no_thread(&error))
 }
@@ -373,7 +373,7 @@ fn start_tasks(
 ) {
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
-    tasks.spawn(manager::ready_without_join());
+    tasks.spawn(service_manager::ready_without_join());
     dispatcher.state.servers().history().clone_from(&remembered.history);
     for task in Task::all(config) {
         let host = Arc::clone(dispatcher);
@@ -383,7 +383,7 @@ fn start_tasks(
                 let remembered = remembered.addresses.clone();
                 let endings = endings.clone();
                 tasks.spawn(async move {
-                    drop(endings.send(Ending::Fatal(join::run(&*host, remembered, manager::ready).await)))
+                    drop(endings.send(Ending::Fatal(join::run(&*host, remembered, service_manager::ready).await)))
                 })
             }
             Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),
@@ -391,20 +391,21 @@ fn start_tasks(
             Task::Conditions => tasks.spawn(conditions::run(host, tls)),
             Task::RootsWatch => tasks.spawn(async move { leaves::watch_roots(&*host, &host.state).await }),
             Task::Cache => {
-                follow::restore(&host);
+                cache::restore(&host);
                 // The file may be from before a change of the cluster.
                 if let Some(lineage) = remembered.lineage {
                     join::set_cluster(&*host, lineage);
                 }
-                tasks.spawn(follow::run(host))
+                tasks.spawn(cache::run(host))
             }
             Task::Trust => tasks.spawn(enrol::trust(host, tls)),
             Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
             Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
             Task::Acl => tasks.spawn(acl::keep(host)),
             Task::Ca => {
-                let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
-                tasks.spawn(connect::keep_with(host, founding, mesh.ca.clone()))
+                let founding =
+                    ca::RootParameters { trust_domain: config.trust_domain, signing: config.signing.clone() };
+                tasks.spawn(ca::keep_with(host, founding, mesh.ca.clone()))
             }
             Task::MeshBootstrap => {
                 let entries = mesh.entries.clone();
@@ -430,9 +431,9 @@ fn start_tasks(
 fn serve(
     tasks: &mut JoinSet<()>,
     sockets: Sockets,
-    live: &Live,
+    live: &Reloadable,
     dispatcher: &Arc<Dispatcher>,
-    answers: &Arc<Answers>,
+    answers: &Arc<PendingResponses>,
 ) -> Result<(), String> {
     let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
     let _ = dispatcher.handle.meter.tls.set(Arc::clone(&live.tls));
@@ -447,7 +448,7 @@ fn serve(
         let listener = tokio::net::UnixListener::from_std(listener).map_err(unusable)?;
         tasks.spawn(http::serve_unix(listener, Arc::clone(dispatcher)));
     }
-    let rows = Arc::new(Rows::new(Arc::clone(dispatcher), Arc::clone(&live.staleness)));
+    let rows = Arc::new(DnsSource::new(Arc::clone(dispatcher), Arc::clone(&live.staleness)));
     let settings = Arc::clone(&live.dns);
     let dns = Arc::new(lictor_dns::server::Server::new(move || settings.load_full(), rows));
     for sockets in dns_sockets {

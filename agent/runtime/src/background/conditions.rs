@@ -22,7 +22,7 @@ const PACKET_SIZE_INTERVAL: Duration = Duration::from_secs(15);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize, Serialize)]
-struct Saved {
+struct ConditionsFile {
     format: u32,
     /// The start of the agent that has written it.
     start: Option<u64>,
@@ -100,14 +100,15 @@ fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
     if conditions.is_empty() {
         return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };
     }
-    let content = Saved { format: FORMAT, start: datadir::last_start(data_dir), conditions };
+    let content = ConditionsFile { format: FORMAT, start: datadir::last_start(data_dir), conditions };
     datadir::replace(&file, &serde_json::to_vec(&content)?)
 }
 
 /// The conditions of the agent that runs in this data directory, if they can be read.
 pub fn saved(data_dir: &Path) -> Vec<Condition> {
-    let saved = std::fs::read(data_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice::<Saved>(&text).ok());
-    let is_current = |saved: &Saved| saved.format == FORMAT && saved.start == datadir::last_start(data_dir);
+    let saved =
+        std::fs::read(data_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice::<ConditionsFile>(&text).ok());
+    let is_current = |saved: &ConditionsFile| saved.format == FORMAT && saved.start == datadir::last_start(data_dir);
     saved.filter(is_current).map(|saved| saved.conditions).unwrap_or_default()
 }
 
@@ -120,12 +121,12 @@ pub fn of_disk(data_dir: &Path) -> Option<Condition> {
     let free = u64::try_from(bytes(free)).ok()?;
     let size = u64::try_from(bytes(stats.blocks())).ok()?;
     let has_inodes = stats.files() == 0 || stats.files_available() > 0;
-    let (kind, state) = judge(free, size, has_inodes)?;
+    let (kind, state) = classify(free, size, has_inodes)?;
     Some(Condition::new(kind, format!("the file system of {} {state}", data_dir.display())))
 }
 
 /// The text has no numbers, which would change with every write.
-fn judge(free: u64, size: u64, has_inodes: bool) -> Option<(ConditionKind, &'static str)> {
+fn classify(free: u64, size: u64, has_inodes: bool) -> Option<(ConditionKind, &'static str)> {
     match () {
         // Some file systems report no size.
         () if size == 0 => None,
@@ -142,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_low_by_its_share_and_by_its_bytes() {
-        let kind = |free, size, has_inodes| judge(free, size, has_inodes).map(|(kind, _)| kind);
+        let kind = |free, size, has_inodes| classify(free, size, has_inodes).map(|(kind, _)| kind);
         assert_eq!(kind(2 << 20, 16 << 20, true), None, "a small disk");
         assert_eq!(kind(2 << 30, 1 << 40, true), None, "a large disk");
         assert_eq!(kind(0, 0, true), None);

@@ -3,7 +3,7 @@
 
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::{resolve, resolve_configured};
-use crate::net::mdns::Neighbours;
+use crate::net::mdns::MdnsDiscovery;
 use crate::os::clock;
 use crate::rpc::client::Client;
 use crate::storage::datadir::{random_uuid, replace};
@@ -34,11 +34,11 @@ const CERTIFICATE: &str = "auto-encrypt.pem";
 const MACHINE: &str = "auto-config-id";
 
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
-async fn until_given<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
+async fn retry_until_success<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
     let mut retry = Retry::new(subject, Rng::new(clock::now().0));
     loop {
         match request().await {
-            Ok(given) => return given,
+            Ok(received) => return received,
             Err(problem) => tokio::time::sleep(retry.failed(&problem)).await,
         }
     }
@@ -74,17 +74,18 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
     let datacenter = config.datacenter.clone();
     let node = config.node_name.as_str().into();
-    let asked = AskedSettings { datacenter, node, token, passed: false };
+    let request = AskedSettings { datacenter, node, token, passed: false };
     let machine = Some(machine_id(config.data_dir.as_deref())?);
-    let given = until_given("waiting for settings from the servers", async || {
+    let received = retry_until_success("waiting for settings from the servers", async || {
         let servers = resolve(&introduction.servers, config.ports.server).await?;
-        first_response(servers, |server| client.settings_for(server, &asked, machine)).await
+        first_response(servers, |server| client.settings_for(server, &request, machine)).await
     })
     .await;
     if let Some(file) = &file {
-        replace(file, given.as_bytes()).map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
+        replace(file, received.as_bytes())
+            .map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
     }
-    Ok(with_server_addresses(given, introduction))
+    Ok(with_server_addresses(received, introduction))
 }
 
 /// An empty file is a valid configuration, which would switch ACLs off.
@@ -161,13 +162,13 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 /// it had not been stopped.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
-    let neighbours = Neighbours::default();
+    let neighbours = MdnsDiscovery::default();
     let addresses = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
     let mut names = config.join.names();
     // `retry_join` repeats the hosts of `server_addresses`, without their ports.
     names.retain(|name| !addresses.iter().any(|server| host_of(server) == name));
-    until_given("waiting for a certificate from the servers", async || {
-        let asked = async {
+    retry_until_success("waiting for a certificate from the servers", async || {
+        let request = async {
             let listed =
                 if addresses.is_empty() { Ok(Vec::new()) } else { resolve(addresses, config.ports.server).await };
             let found =
@@ -190,8 +191,8 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
             let hint = if has_other_ports { "; if the servers have another ports.server, set it here too" } else { "" };
             obtained.map_err(|problem| format!("{problem}{hint}"))
         };
-        let Err(problem) = asked.await else { return Ok(()) };
-        if !show_kept(tls, config) {
+        let Err(problem) = request.await else { return Ok(()) };
+        if !use_stored_certificate(tls, config) {
             return Err(problem);
         }
         tracing::warn!("the agent starts with its last certificate, since it gets no new one: {problem}");
@@ -201,9 +202,9 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
 }
 
 /// Shows the certificate of the last start, if it is still valid.
-fn show_kept(tls: &Tls, config: &Resolved) -> bool {
-    let kept = config.data_dir.as_ref().and_then(|dir| std::fs::read(dir.join(CERTIFICATE)).ok()).unwrap_or_default();
-    match (CertificateDer::from_pem_slice(&kept), PrivateSec1KeyDer::from_pem_slice(&kept)) {
+fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
+    let stored = config.data_dir.as_ref().and_then(|dir| std::fs::read(dir.join(CERTIFICATE)).ok()).unwrap_or_default();
+    match (CertificateDer::from_pem_slice(&stored), PrivateSec1KeyDer::from_pem_slice(&stored)) {
         (Ok(certificate), Ok(key)) => {
             tls.show(&certificate, key.secret_sec1_der()).is_ok() && !tls.given_for().is_zero()
         }
@@ -240,7 +241,7 @@ impl AgentCertificate for Certificate<'_> {
     }
 
     fn validity(&self) -> Duration {
-        if self.tls.is_given_valid() { self.tls.given_for() } else { Duration::ZERO }
+        if self.tls.is_issued_valid() { self.tls.given_for() } else { Duration::ZERO }
     }
 
     async fn rejected(&self) {

@@ -1,18 +1,18 @@
 //! Proves to the service manager's watchdog that the agent works.
 
 use crate::handle::Handle;
-use crate::os::{clock, manager};
+use crate::os::{clock, service_manager};
 use lictor_api::call::Act;
 use lictor_core::effect::Answer;
 use std::sync::Arc;
 
 /// Notifies the watchdog as long as the agent's thread makes progress. Returns at once when there is no watchdog.
-pub async fn show_life(handle: Arc<Handle>) {
-    let Some(limit) = manager::watchdog_timeout() else { return };
+pub async fn notify_watchdog(handle: Arc<Handle>) {
+    let Some(limit) = service_manager::watchdog_timeout() else { return };
     loop {
         tokio::time::sleep(limit / 3).await;
         if handle.act(Act::Turn, clock::now() + limit).await == Answer::Done {
-            manager::notify_watchdog();
+            service_manager::notify_watchdog();
         }
     }
 }

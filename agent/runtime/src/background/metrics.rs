@@ -15,7 +15,7 @@ pub async fn run(handle: Arc<Handle>) {
     let mut current = clock::unix_ms() / length;
     loop {
         tokio::time::sleep(Duration::from_millis(step - clock::unix_ms() % step)).await;
-        handle.meter.heard(&handle.view.load());
+        handle.meter.record_contacts(&handle.view.load());
         let next = clock::unix_ms() / length;
         if std::mem::replace(&mut current, next) != next {
             handle.meter.turn(next * length);

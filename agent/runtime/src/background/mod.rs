@@ -1,11 +1,11 @@
 //! Runs the tasks of [`lictor_api::tasks`], with the files and keys that they need, and the loops that report on the agent.
 
 pub mod acl;
+pub mod ca;
+pub mod cache;
 pub mod conditions;
-pub mod connect;
 pub mod dependencies;
 pub mod enrol;
-pub mod follow;
 pub mod liveness;
 pub mod metrics;
 pub mod statsd;

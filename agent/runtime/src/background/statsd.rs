@@ -23,7 +23,7 @@ const PACKET_MAX: usize = 1400;
 /// Maximum time for a connection or a write.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Least time between two warnings.
-const TOLD_EVERY: Duration = Duration::from_secs(600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A receiver of metrics.
 enum Sink {
@@ -102,7 +102,7 @@ impl Socket {
 /// Sends metrics until the task is dropped; returns at once if no receiver is configured.
 pub async fn run(handle: Arc<Handle>) {
     let mut sinks = Sink::all(&handle.telemetry.load());
-    let mut told = None;
+    let mut last_warning = None;
     while !sinks.is_empty() {
         tokio::time::sleep(PERIOD).await;
         let measured = Arc::clone(&handle);
@@ -114,8 +114,8 @@ pub async fn run(handle: Arc<Handle>) {
             let sent = tokio::time::timeout(TIMEOUT, sink.send(&report, &telemetry)).await;
             if let Err(error) = sent.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into())) {
                 // A receiver over UDP that is absent refuses about every second packet.
-                if told.is_none_or(|told| clock::now().since(told) >= TOLD_EVERY) {
-                    told = Some(clock::now());
+                if last_warning.is_none_or(|last_warning| clock::now().since(last_warning) >= WARNING_INTERVAL) {
+                    last_warning = Some(clock::now());
                     tracing::warn!("metrics cannot be sent to {}; retrying: {error}", sink.address());
                 }
             }
@@ -182,7 +182,7 @@ fn packets(lines: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::meter::Event;
+    use crate::telemetry::meter::Metric;
     use crate::test_facts;
     use lictor_core::view::LocalView;
 
@@ -221,7 +221,7 @@ mod tests {
         facts.config.telemetry.statsd = Some(statsd.local_addr().expect("bound").to_string());
         facts.config.telemetry.statsite = Some(statsite.local_addr().expect("bound").to_string());
         let handle = Arc::new(Handle::new(Arc::new(facts), Arc::new(LocalView::default())));
-        handle.meter.count_each(Event::RaftApply, 3);
+        handle.meter.count_each(Metric::RaftApply, 3);
         let task = tokio::spawn(run(Arc::clone(&handle)));
         let (stream, _) = statsite.accept().await.expect("a connection");
         let mut over_tcp = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(stream));

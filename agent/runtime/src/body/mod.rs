@@ -1,6 +1,6 @@
 //! Bodies of HTTP messages, for the API and the server port alike: read whole, read in frames, or streamed.
 
-pub mod pieces;
+pub mod channel;
 pub(crate) mod slices;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -9,7 +9,7 @@ use hyper::body::Body;
 
 /// Why a body could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BadBody {
+pub enum BodyError {
     /// The body, or one of its frames, exceeds the limit.
     TooLong,
     /// The body broke off or is malformed.
@@ -17,7 +17,7 @@ pub enum BadBody {
 }
 
 /// Reads a whole body of at most `max` bytes.
-pub async fn whole<B>(body: B, max: usize) -> Result<Bytes, BadBody>
+pub async fn whole<B>(body: B, max: usize) -> Result<Bytes, BodyError>
 where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -26,13 +26,17 @@ where
 }
 
 /// As [`whole`], into a buffer that may have room for it already.
-pub(crate) async fn read_into(mut bytes: Vec<u8>, body: impl Body<Data = Bytes>, max: usize) -> Result<Bytes, BadBody> {
+pub(crate) async fn read_into(
+    mut bytes: Vec<u8>,
+    body: impl Body<Data = Bytes>,
+    max: usize,
+) -> Result<Bytes, BodyError> {
     // Copied as it arrives: a list of tiny frames would take many times their size.
     let mut body = std::pin::pin!(body);
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.or(Err(BadBody::Broken))?.into_data() else { continue };
+        let Ok(data) = frame.or(Err(BodyError::Broken))?.into_data() else { continue };
         if data.len() > max - bytes.len() {
-            return Err(BadBody::TooLong);
+            return Err(BodyError::TooLong);
         }
         bytes.extend_from_slice(&data);
     }
@@ -41,13 +45,13 @@ pub(crate) async fn read_into(mut bytes: Vec<u8>, body: impl Body<Data = Bytes>,
 
 /// Reads length-prefixed frames from a body that arrives in pieces.
 #[derive(Debug)]
-pub struct Frames<B> {
+pub struct FrameReader<B> {
     body: B,
     buffer: BytesMut,
     max: usize,
 }
 
-impl<B> Frames<B>
+impl<B> FrameReader<B>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -58,13 +62,13 @@ where
     /// The next frame; `None` at a clean end.
     ///
     /// # Errors
-    /// [`BadBody`] when the body breaks off inside a frame, or a frame is too long.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, BadBody> {
+    /// [`BodyError`] when the body breaks off inside a frame, or a frame is too long.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         loop {
             if let Some(head) = self.buffer.first_chunk::<4>() {
                 let length = u32::from_be_bytes(*head) as usize;
                 if length > self.max {
-                    return Err(BadBody::TooLong);
+                    return Err(BodyError::TooLong);
                 }
                 if self.buffer.len() >= 4 + length {
                     self.buffer.advance(4);
@@ -74,7 +78,7 @@ where
             match self.more().await? {
                 Some(data) => self.buffer.extend_from_slice(&data),
                 None if self.buffer.is_empty() => return Ok(None),
-                None => return Err(BadBody::Broken),
+                None => return Err(BodyError::Broken),
             }
         }
     }
@@ -82,8 +86,8 @@ where
     /// The bytes after the frames, as they arrive: first the buffered ones, then the rest of the body.
     ///
     /// # Errors
-    /// [`BadBody`] when the body breaks off.
-    pub async fn rest(&mut self) -> Result<Option<Bytes>, BadBody> {
+    /// [`BodyError`] when the body breaks off.
+    pub async fn rest(&mut self) -> Result<Option<Bytes>, BodyError> {
         if self.buffer.is_empty() { self.more().await } else { Ok(Some(self.buffer.split().freeze())) }
     }
 
@@ -92,11 +96,11 @@ where
         self.buffer.len()
     }
 
-    async fn more(&mut self) -> Result<Option<Bytes>, BadBody> {
+    async fn more(&mut self) -> Result<Option<Bytes>, BodyError> {
         loop {
             match self.body.frame().await {
                 None => return Ok(None),
-                Some(Err(_)) => return Err(BadBody::Broken),
+                Some(Err(_)) => return Err(BodyError::Broken),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
                         return Ok(Some(data));
@@ -124,9 +128,9 @@ mod tests {
     use std::task::{Context, Poll};
 
     /// A body that arrives in these pieces.
-    struct Pieces(Vec<Bytes>);
+    struct ChannelBody(Vec<Bytes>);
 
-    impl Body for Pieces {
+    impl Body for ChannelBody {
         type Data = Bytes;
         type Error = Infallible;
 
@@ -136,15 +140,15 @@ mod tests {
         }
     }
 
-    fn pieces(bytes: &[u8], size: usize) -> Pieces {
-        Pieces(bytes.chunks(size).map(Bytes::copy_from_slice).collect())
+    fn pieces(bytes: &[u8], size: usize) -> ChannelBody {
+        ChannelBody(bytes.chunks(size).map(Bytes::copy_from_slice).collect())
     }
 
     #[tokio::test]
     async fn frames_come_out_however_the_body_is_cut() {
         let sent = [frame(b"one"), frame(b""), frame(b"three")].concat();
         for size in 1..=sent.len() {
-            let mut frames = Frames::new(pieces(&sent, size), 5);
+            let mut frames = FrameReader::new(pieces(&sent, size), 5);
             for expected in ["one", "", "three"] {
                 assert_eq!(frames.next().await.expect("whole").expect("there"), expected, "pieces of {size}");
             }
@@ -156,15 +160,15 @@ mod tests {
     async fn a_broken_or_oversized_frame_is_refused() {
         for cut in 1..7 {
             assert_eq!(
-                Frames::new(pieces(&frame(b"one")[..cut], 2), 5).next().await,
-                Err(BadBody::Broken),
+                FrameReader::new(pieces(&frame(b"one")[..cut], 2), 5).next().await,
+                Err(BodyError::Broken),
                 "cut at {cut}"
             );
         }
-        assert_eq!(Frames::new(pieces(&frame(b"sixsix"), 3), 5).next().await, Err(BadBody::TooLong));
+        assert_eq!(FrameReader::new(pieces(&frame(b"sixsix"), 3), 5).next().await, Err(BodyError::TooLong));
         assert_eq!(
-            Frames::new(pieces(&[0xff; 4], 4), 5).next().await,
-            Err(BadBody::TooLong),
+            FrameReader::new(pieces(&[0xff; 4], 4), 5).next().await,
+            Err(BodyError::TooLong),
             "the claimed length alone suffices"
         );
     }
@@ -172,7 +176,7 @@ mod tests {
     #[tokio::test]
     async fn what_follows_the_frames_comes_as_it_is() {
         let sent = [&frame(b"head")[..], b"the rest"].concat();
-        let mut frames = Frames::new(pieces(&sent, 10), 5);
+        let mut frames = FrameReader::new(pieces(&sent, 10), 5);
         assert_eq!(frames.next().await.expect("whole").expect("there"), "head");
         let mut rest = Vec::new();
         while let Some(bytes) = frames.rest().await.expect("whole") {
@@ -184,6 +188,6 @@ mod tests {
     #[tokio::test]
     async fn a_whole_body_has_a_limit() {
         assert_eq!(whole(pieces(b"12345", 2), 5).await.expect("fits"), "12345");
-        assert_eq!(whole(pieces(b"123456", 2), 5).await, Err(BadBody::TooLong));
+        assert_eq!(whole(pieces(b"123456", 2), 5).await, Err(BodyError::TooLong));
     }
 }

@@ -11,21 +11,21 @@ pub(crate) const SLICE_MAX: usize = 256 << 10;
 
 /// Two pieces, one after the other.
 #[derive(Debug, Default)]
-pub(crate) struct Slices(pub(crate) [Bytes; 2]);
+pub(crate) struct SlicedBody(pub(crate) [Bytes; 2]);
 
-impl From<Bytes> for Slices {
+impl From<Bytes> for SlicedBody {
     fn from(body: Bytes) -> Self {
         Self([body, Bytes::new()])
     }
 }
 
-impl Body for Slices {
+impl Body for SlicedBody {
     type Data = Bytes;
     type Error = Infallible;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let piece = self.0.iter_mut().find(|piece| !piece.is_empty());
-        Poll::Ready(piece.map(|piece| Ok(Frame::data(piece.split_to(piece.len().min(SLICE_MAX))))))
+        let part = self.0.iter_mut().find(|part| !part.is_empty());
+        Poll::Ready(part.map(|part| Ok(Frame::data(part.split_to(part.len().min(SLICE_MAX))))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -33,6 +33,6 @@ impl Body for Slices {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0.iter().map(|piece| piece.len() as u64).sum())
+        SizeHint::with_exact(self.0.iter().map(|part| part.len() as u64).sum())
     }
 }

@@ -1,48 +1,48 @@
 //! The agent's single thread: takes events in turns, steps the agent, and carries out its effects.
 
-use super::world::World;
+use super::effects::EffectRunner;
 use crate::handle::Handle;
 use crate::os::clock;
-use crate::telemetry::meter::Event;
+use crate::telemetry::meter::Metric;
 use lictor_core::agent::{Agent, TURN_INTERVAL_MAX};
 use lictor_core::event;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A turn that takes longer is counted and logged, because it delays every client and peer.
-const SLOW: Duration = Duration::from_millis(5);
+const SLOW_TURN: Duration = Duration::from_millis(5);
 /// The agent learns of changes of the wall clock that are larger than this, in ms.
 const DRIFT_MAX_MS: u64 = 1000;
 
 /// Runs until the mailbox is closed.
-pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut world: World) {
+pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
     let mut turn = Vec::new();
     let mut effects = Vec::new();
     let mut open = true;
-    let mut dated = clock::unix_ms_at_zero();
+    let mut known_date = clock::unix_ms_at_zero();
     while open {
         let timeout =
             agent.deadline().map_or(TURN_INTERVAL_MAX, |deadline| deadline.since(clock::now())).min(TURN_INTERVAL_MAX);
         open = handle.mailbox.take(timeout, &mut turn);
-        let begun = clock::now();
+        let start = clock::now();
         let unix_ms_at_zero = clock::unix_ms_at_zero();
-        if unix_ms_at_zero.abs_diff(dated) > DRIFT_MAX_MS {
-            dated = unix_ms_at_zero;
-            agent.step(begun, event::Event::Dated { unix_ms_at_zero }, &mut effects);
+        if unix_ms_at_zero.abs_diff(known_date) > DRIFT_MAX_MS {
+            known_date = unix_ms_at_zero;
+            agent.step(start, event::Event::Dated { unix_ms_at_zero }, &mut effects);
         }
         for event in turn.drain(..) {
-            agent.step(begun, event, &mut effects);
+            agent.step(start, event, &mut effects);
         }
         let now = clock::now();
         agent.finish(now, &mut effects);
         let events = effects.len();
         for effect in effects.drain(..) {
-            world.carry_out(effect);
+            runner.carry_out(effect);
         }
-        let took = clock::now().since(begun);
+        let took = clock::now().since(start);
         handle.meter.counted(agent.counts());
-        if took > SLOW {
-            handle.meter.count(Event::SlowTurn, 1);
+        if took > SLOW_TURN {
+            handle.meter.count(Metric::SlowTurn, 1);
             tracing::debug!(?took, effects = events, "a slow turn");
         }
     }

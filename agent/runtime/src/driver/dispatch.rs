@@ -4,21 +4,21 @@ mod backup;
 
 use super::audit::AuditRecord;
 use super::hub::Hub;
-use super::streams::Streams;
+use super::streams::WatchStreams;
 use crate::handle::Handle;
-use crate::limits::quota::{self, AnonymousQuota, Exhausted, Permit};
-use crate::limits::rates::{Over, Rates};
+use crate::limits::quota::{self, AnonymousQuota, Permit, QuotaError};
+use crate::limits::rates::{RateExceeded, RateLimiter};
 use crate::net::join;
-use crate::net::mdns::Neighbours;
+use crate::net::mdns::MdnsDiscovery;
 use crate::os::clock::{self, time_until};
 use crate::os::machine;
 use crate::os::throttle::throttled;
 use crate::rpc::client::Client;
 use crate::rpc::subscription;
 use crate::storage::datadir;
-use crate::storage::tokens::Kept;
+use crate::storage::tokens::TokenFile;
 use crate::telemetry::audit::Audit;
-use crate::telemetry::meter::{Event, Meter};
+use crate::telemetry::meter::{Meter, Metric};
 use crate::telemetry::monitor::Monitor;
 use bytes::Bytes;
 use lictor_api::acl::{ANYONE, Speakers};
@@ -58,7 +58,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use uuid::Uuid;
 
 /// Where clients wait for the instances of a service.
-const WATCHED: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
+const WATCHED_PATHS: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
 
 /// The certificates of services that an agent has cached.
 #[derive(Debug, Default)]
@@ -71,12 +71,12 @@ pub struct Dispatcher {
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,
     pub monitor: Arc<Monitor>,
-    pub streams: Arc<Streams>,
+    pub streams: Arc<WatchStreams>,
     pub leaves: Leaves,
     pub speakers: Speakers,
     pub(crate) state: Arc<State>,
     /// Where tokens go that are set over the API; `None` if they last only as long as the process.
-    tokens: Option<Mutex<Kept>>,
+    tokens: Option<Mutex<TokenFile>>,
     audit: Option<Audit>,
     pub(crate) quota: AnonymousQuota,
     pub rng: Mutex<Rng>,
@@ -85,8 +85,8 @@ pub struct Dispatcher {
     backups: Arc<Semaphore>,
     hold: Duration,
     recent: Recent,
-    pub rates: Rates,
-    neighbours: Neighbours,
+    pub rates: RateLimiter,
+    neighbours: MdnsDiscovery,
     /// The parts of the catalog that a client agent holds.
     pub followed: ClientCache,
     pub dependencies: Dependencies,
@@ -100,7 +100,7 @@ impl Dispatcher {
         monitor: Arc<Monitor>,
         rng: Rng,
         reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
-        (tokens, audit): (Option<Kept>, Option<Audit>),
+        (tokens, audit): (Option<TokenFile>, Option<Audit>),
     ) -> Self {
         let (streams, leaves, recent, neighbours, dependencies) = Default::default();
         let followed = state.cache().clone();
@@ -108,13 +108,13 @@ impl Dispatcher {
         let _ = client.state.set(Arc::clone(&state));
         let _ = handle.meter.state.set(Arc::clone(&state));
         let backups = Arc::new(Semaphore::new(backup::BACKUPS_MAX));
-        let rates = Rates::new(handle.facts.config.limits.rates, handle.facts.config.server);
+        let rates = RateLimiter::new(handle.facts.config.limits.rates, handle.facts.config.server);
         let rng = Mutex::new(rng);
         let facts = &handle.facts;
         let hold = facts.config.rpc_hold_timeout;
         let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
-        if let Some(kept) = &tokens {
-            speakers.set_tokens(|tokens| kept.apply(tokens));
+        if let Some(file) = &tokens {
+            speakers.set_tokens(|tokens| file.apply(tokens));
         }
         Self {
             quota: AnonymousQuota::new(&facts.config.acl),
@@ -153,7 +153,7 @@ impl Dispatcher {
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.
-    pub(crate) async fn reserve(&self, call: &Call, body: usize) -> Result<Permit, Exhausted> {
+    pub(crate) async fn reserve(&self, call: &Call, body: usize) -> Result<Permit, QuotaError> {
         let large = body > quota::SMALL_BODY;
         if !self.quota.limits_memory() || !(large || call.params.has("index") || call.params.has("hash")) {
             return Ok(None);
@@ -201,13 +201,13 @@ impl Dispatcher {
         // A client that waits for what changes in a service depends on it; one that looks once may only be curious.
         let found = reply.status == 200 && reply.body.len() > b"[]\n".len();
         if let Some(client) = call.source.filter(|_| found && call.params.has("index"))
-            && let Some(service) = WATCHED.iter().find_map(|path| call.path.strip_prefix(path))
+            && let Some(service) = WATCHED_PATHS.iter().find_map(|path| call.path.strip_prefix(path))
             && let Ok(service) = percent_decode_str(service).decode_utf8()
         {
             self.depends(client, &service);
         }
         if !call.params.has("index") {
-            self.handle.meter.took(Event::HttpAnswer, took);
+            self.handle.meter.took(Metric::HttpAnswer, took);
         }
         if route.served_by == ServedBy::Agent && call.method != Method::Get {
             let method = call.method.as_str();
@@ -252,15 +252,15 @@ impl Dispatcher {
 
     /// Gives the agent another token of its own. One that it writes to the catalog with counts at once.
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
-        if let Some(kept) = &self.tokens {
+        if let Some(file) = &self.tokens {
             // A small file, which rarely changes.
-            let kept = tokio::task::block_in_place(|| lock(kept).keep(which, &secret));
-            if let Err(problem) = kept {
+            let file = tokio::task::block_in_place(|| lock(file).keep(which, &secret));
+            if let Err(problem) = file {
                 tracing::error!("{problem}");
             }
         }
         self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
-        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
+        self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
         match which {
             AgentToken::Default | AgentToken::Agent | AgentToken::Files => self.handle.act(Act::Resync, deadline).await,
             _ => Answer::Done,
@@ -271,11 +271,11 @@ impl Dispatcher {
     pub async fn configure_tokens(&self, new: AgentTokens, deadline: Instant) {
         let old = self.speakers.tokens();
         self.speakers.configure(new);
-        if let Some(kept) = &self.tokens {
-            let kept = lock(kept);
-            self.speakers.set_tokens(|tokens| kept.apply(tokens));
+        if let Some(file) = &self.tokens {
+            let file = lock(file);
+            self.speakers.set_tokens(|tokens| file.apply(tokens));
         }
-        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
+        self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
         let new = self.speakers.tokens();
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
             self.handle.act(Act::Resync, deadline).await;
@@ -288,10 +288,10 @@ impl Dispatcher {
     }
 
     /// Counts a request to another server.
-    fn asked<T>(&self, answer: Result<T, Failed>) -> Result<T, Failed> {
-        self.handle.meter.count(Event::ClientRpc, 1);
+    fn count_rpc<T>(&self, answer: Result<T, Failed>) -> Result<T, Failed> {
+        self.handle.meter.count(Metric::ClientRpc, 1);
         if answer.is_err() {
-            self.handle.meter.count(Event::ClientRpcFailed, 1);
+            self.handle.meter.count(Metric::ClientRpcFailed, 1);
         }
         answer
     }
@@ -351,18 +351,18 @@ impl Host for Dispatcher {
         let path = self.handle.facts.config.data_dir.as_ref()?.join("acl-bootstrap-reset");
         // A small file, which is rarely there.
         tokio::task::block_in_place(|| {
-            let said = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
-            if said == last
+            let index = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
+            if index == last
                 && let Err(error) = std::fs::remove_file(&path)
             {
                 tracing::error!("{} cannot be removed, and allows another bootstrap token: {error}", path.display());
             }
-            Some(said)
+            Some(index)
         })
     }
 
     async fn identify(&self, server: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
-        self.asked(self.client.identify(server, secret, timeout).await)
+        self.count_rpc(self.client.identify(server, secret, timeout).await)
     }
 
     fn rng(&self) -> Rng {
@@ -374,8 +374,8 @@ impl Host for Dispatcher {
     }
 
     fn over_rate(&self, operation: Operation) -> Option<Reply> {
-        let Over { limit, refusal } = self.rates.count(clock::now(), operation)?;
-        self.handle.meter.count(Event::RateLimited, 1);
+        let RateExceeded { limit, refusal } = self.rates.count(clock::now(), operation)?;
+        self.handle.meter.count(Metric::RateLimited, 1);
         if refusal.is_none() {
             throttled!(debug, "a call is over {limit}, which is not enforced");
         }
@@ -424,13 +424,13 @@ impl Host for Dispatcher {
     }
 
     fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool) {
-        self.handle.meter.count(Event::RpcQuery, 1);
+        self.handle.meter.count(Metric::RpcQuery, 1);
         self.recent.find(view, &self.handle.local.load(), read, &self.handle.facts.config.datacenter)
     }
 
     async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
         if read.subject != Subject::Barrier {
-            self.handle.meter.count(Event::RpcQuery, 1);
+            self.handle.meter.count(Metric::RpcQuery, 1);
         }
         let _permit = self.reserve_waiter(read)?;
         let blocks = read.blocking.is_some_and(|blocking| !blocking.wait.is_zero());
@@ -438,7 +438,7 @@ impl Host for Dispatcher {
         let found = self.hub.wait(read, until).await?;
         let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);
         if seen && read.subject.index_rises() && clock::now() < until {
-            self.handle.meter.count(Event::HubEarly, 1);
+            self.handle.meter.count(Metric::HubEarly, 1);
         }
         Ok(found)
     }
@@ -506,15 +506,18 @@ impl Host for Dispatcher {
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
         /// Where clients change what DNS shows.
-        const SHOWN: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
+        const DNS_RELEVANT_PATHS: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
         let _in_flight = (!waiting).then(|| self.handle.in_flight.subscribe());
         let answered = match waiting {
             true => self.client.call(to, forwarded, true).await,
-            false => self.client.call_soon(to, forwarded).await,
+            false => self.client.call_batched(to, forwarded).await,
         };
-        let answered = self.asked(answered);
+        let answered = self.count_rpc(answered);
         let Call { method, path, .. } = &forwarded.call;
-        if answered.is_ok() && *method != Method::Get && SHOWN.iter().any(|shown| path.starts_with(shown)) {
+        if answered.is_ok()
+            && *method != Method::Get
+            && DNS_RELEVANT_PATHS.iter().any(|prefix| path.starts_with(prefix))
+        {
             self.followed.lock().wrote(clock::now());
         }
         answered
@@ -522,7 +525,7 @@ impl Host for Dispatcher {
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let _in_flight = self.handle.in_flight.subscribe();
-        let response = self.asked(self.client.submit(to, submission).await)?;
+        let response = self.count_rpc(self.client.submit(to, submission).await)?;
         self.followed.submitted(&submission.command, &response, clock::now());
         Ok(response)
     }
@@ -535,7 +538,7 @@ impl Host for Dispatcher {
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
         let response = self.client.request(server, path, body, timeout).await;
-        if path == IDENTIFY && !matches!(response, Ok(None)) { self.asked(response) } else { response }
+        if path == IDENTIFY && !matches!(response, Ok(None)) { self.count_rpc(response) } else { response }
     }
 
     fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
@@ -546,7 +549,7 @@ impl Host for Dispatcher {
         self.followed.subscribe(scope, clock::now());
     }
 
-    async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        self.client.part(to, asked, timeout).await
+    async fn fetch(&self, to: SocketAddr, request: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        self.client.part(to, request, timeout).await
     }
 }

@@ -3,7 +3,7 @@
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::net::gossip::{TIMEOUT, exchange};
-use crate::telemetry::meter::Event as Figure;
+use crate::telemetry::meter::Metric;
 use bytes::Bytes;
 use lictor_base::sync::lock;
 use lictor_core::event::{Event, WanEvent};
@@ -45,23 +45,23 @@ impl Pool {
 
 /// Requests that wait for the agent's answer.
 #[derive(Debug, Default)]
-pub struct Answers(Mutex<HashMap<u64, oneshot::Sender<Bytes>>>);
+pub struct PendingResponses(Mutex<HashMap<u64, oneshot::Sender<Bytes>>>);
 
-impl Answers {
+impl PendingResponses {
     pub fn give(&self, ticket: u64, body: Bytes) {
-        let asker = lock(&self.0).remove(&ticket);
-        if let Some(asker) = asker {
-            let _ = asker.send(body);
+        let waiter = lock(&self.0).remove(&ticket);
+        if let Some(waiter) = waiter {
+            let _ = waiter.send(body);
         }
     }
 
-    pub(crate) fn expect(&self, ticket: u64) -> oneshot::Receiver<Bytes> {
+    pub(crate) fn register(&self, ticket: u64) -> oneshot::Receiver<Bytes> {
         let (sender, receiver) = oneshot::channel();
         lock(&self.0).insert(ticket, sender);
         receiver
     }
 
-    pub(crate) fn forget(&self, ticket: u64) {
+    pub(crate) fn remove(&self, ticket: u64) {
         lock(&self.0).remove(&ticket);
     }
 }
@@ -73,8 +73,8 @@ pub async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
 
 pub(crate) async fn dial_in(pool: Pool, to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
     let connected = || {
-        handle.meter.count(Figure::TcpConnect, 1);
-        handle.meter.count(Figure::TcpSent, body.len());
+        handle.meter.count(Metric::TcpConnect, 1);
+        handle.meter.count(Metric::TcpSent, body.len());
     };
     let addresses = &handle.facts.config.addresses;
     let source = match pool {

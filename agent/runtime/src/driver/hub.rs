@@ -3,7 +3,7 @@
 use crate::handle::Handle;
 use crate::limits::budget::Budget;
 use crate::os::clock;
-use crate::telemetry::meter::{Event, Meter};
+use crate::telemetry::meter::{Meter, Metric};
 use lictor_api::call::Read;
 use lictor_api::hub::{self, Counters, Evaluated, Evaluation, Found, Full, Thresholds, Unheard, WaitId, Waiter};
 use lictor_base::time::Instant;
@@ -18,16 +18,16 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long views are left to gather while no read waits. Each would otherwise wake the thread.
-const DOZE: Duration = Duration::from_millis(10);
+const IDLE_DELAY: Duration = Duration::from_millis(10);
 
-type Reply = oneshot::Sender<Result<Found, Full>>;
+type ResultSender = oneshot::Sender<Result<Found, Full>>;
 
 enum Message {
-    Wait(Waiter, Reply),
+    Wait(Waiter, ResultSender),
     Cancel(WaitId),
     /// A newer view, and when it came.
     Published(Arc<View>, Touched, Instant),
-    Told(Arc<LocalView>),
+    Local(Arc<LocalView>),
     Evaluated(Box<Evaluated>),
     Stop,
 }
@@ -37,7 +37,7 @@ enum Message {
 pub struct Hub {
     messages: mpsc::Sender<Message>,
     ids: AtomicU64,
-    /// Unparked for messages that must not wait for the end of a [`DOZE`].
+    /// Unparked for messages that must not wait for the end of a [`IDLE_DELAY`].
     thread: Thread,
 }
 
@@ -49,7 +49,7 @@ impl Hub {
     pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
         // Later views are passed on only if they differ, and this one already has the registrations from disk.
-        let _ = messages.send(Message::Told(handle.local.load_full()));
+        let _ = messages.send(Message::Local(handle.local.load_full()));
         let runtime = tokio::runtime::Handle::try_current().ok();
         let workers = runtime.map(|runtime| Workers {
             runtime,
@@ -71,7 +71,7 @@ impl Hub {
         let _ = self.messages.send(Message::Wait(Waiter { deadline, ..waiter }, sender));
         self.thread.unpark();
         let found = found.await;
-        guard.defuse();
+        guard.disarm();
         match found {
             Ok(found) => found.map_err(Unheard::Full),
             Err(_gone) => Err(Unheard::Stopped),
@@ -85,7 +85,7 @@ impl Hub {
 
     /// Passes a newer local view to the hub.
     pub fn told(&self, local: Arc<LocalView>) {
-        let _ = self.messages.send(Message::Told(local));
+        let _ = self.messages.send(Message::Local(local));
         self.thread.unpark();
     }
 
@@ -133,7 +133,7 @@ struct Cancel<'a> {
 
 impl Cancel<'_> {
     /// The answer has arrived: there is nothing to remove.
-    fn defuse(mut self) {
+    fn disarm(mut self) {
         self.id = 0;
     }
 }
@@ -182,33 +182,33 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
         Some(_) => hub::Hub::offloading(datacenter, Arc::default(), Thresholds::DEFAULT),
         None => hub::Hub::new(datacenter, Arc::default()),
     };
-    let mut askers: HashMap<WaitId, Reply> = HashMap::new();
+    let mut waiters: HashMap<WaitId, ResultSender> = HashMap::new();
     let mut answers = Vec::new();
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
         let message = inbox.take(timeout);
         // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
         let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
-        let was_idle = askers.is_empty();
+        let was_idle = waiters.is_empty();
         match message {
-            Ok(Message::Wait(waiter, asker)) => {
+            Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
                 match hub.wait(waiter, &mut answers) {
-                    Ok(()) => drop(askers.insert(id, asker)),
-                    Err(full) => drop(asker.send(Err(full))),
+                    Ok(()) => drop(waiters.insert(id, sender)),
+                    Err(full) => drop(sender.send(Err(full))),
                 }
             }
             Ok(Message::Cancel(id)) => {
                 hub.cancel(id);
-                askers.remove(&id);
+                waiters.remove(&id);
             }
             Ok(Message::Published(view, touched, since)) => {
                 hub.published(view, &touched, &mut answers);
                 if !answers.is_empty() {
-                    handle.meter.took_each(Event::ToWatchers, answers.len(), clock::now().since(since));
+                    handle.meter.took_each(Metric::ToWatchers, answers.len(), clock::now().since(since));
                 }
             }
-            Ok(Message::Told(local)) => {
+            Ok(Message::Local(local)) => {
                 handle.show_local(&local);
                 hub.told(local, &mut answers);
             }
@@ -222,12 +222,12 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
         }
         count(&handle.meter, std::mem::take(&mut hub.counters));
         for (id, found) in answers.drain(..) {
-            if let Some(asker) = askers.remove(&id) {
-                let _ = asker.send(Ok(found));
+            if let Some(sender) = waiters.remove(&id) {
+                let _ = sender.send(Ok(found));
             }
         }
         if is_drained && was_idle {
-            thread::park_timeout(DOZE);
+            thread::park_timeout(IDLE_DELAY);
         }
     }
 }
@@ -235,7 +235,7 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
 fn count(meter: &Meter, counters: Counters) {
     let Counters { evaluations, encodes, answers } = counters;
     for (event, times) in
-        [(Event::HubEvaluation, evaluations), (Event::HubEncode, encodes), (Event::HubAnswer, answers)]
+        [(Metric::HubEvaluation, evaluations), (Metric::HubEncode, encodes), (Metric::HubAnswer, answers)]
     {
         if times > 0 {
             meter.count_each(event, times);

@@ -3,7 +3,7 @@
 mod audit;
 pub mod core;
 pub mod dispatch;
+pub mod effects;
 pub mod gossip;
 pub mod hub;
 pub mod streams;
-pub mod world;

@@ -9,40 +9,40 @@ use std::sync::{Arc, Mutex};
 /// Maximum number of open streams of one agent.
 const STREAMS_MAX: usize = 256;
 /// Maximum number of feeds that are kept for disconnected clients, and of their rows in total.
-const LEFT_MAX: usize = 64;
-const LEFT_ROWS_MAX: usize = 1 << 20;
+const RESUMABLE_MAX: usize = 64;
+const RESUMABLE_ROWS_MAX: usize = 1 << 20;
 /// Maximum total size of their watches in bytes.
-const LEFT_BYTES_MAX: usize = 8 << 20;
+const RESUMABLE_BYTES_MAX: usize = 8 << 20;
 
 /// Too many streams are open already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{STREAMS_MAX} streams are open at this agent already; end one of them, or watch more on one stream")]
-pub struct Crowded;
+pub struct TooManyStreams;
 
 /// A feed; `None` after another stream has taken it over.
 pub(crate) type Slot = Arc<Mutex<Option<Feed>>>;
 
 /// All streams of one agent.
 #[derive(Debug, Default)]
-pub struct Streams(Mutex<Inner>);
+pub struct WatchStreams(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     open: Vec<(u64, Slot)>,
     /// The feeds of disconnected clients, the oldest first.
-    left: VecDeque<Feed>,
+    resumable: VecDeque<Feed>,
 }
 
-impl Streams {
+impl WatchStreams {
     /// The feed for a new stream: the one that its client was disconnected from, if it can be resumed.
-    pub(crate) fn enter(&self, stream: u64, subscription: Subscription) -> Result<Slot, Crowded> {
+    pub(crate) fn register(&self, stream: u64, subscription: Subscription) -> Result<Slot, TooManyStreams> {
         let mut inner = lock(&self.0);
         if inner.open.len() >= STREAMS_MAX {
-            return Err(Crowded);
+            return Err(TooManyStreams);
         }
-        let resumed = subscription.last.flatten().and_then(|place| {
-            let mut feed = inner.take(place.stream)?;
-            feed.resume(place, &subscription.watches).then_some(feed)
+        let resumed = subscription.last.flatten().and_then(|position| {
+            let mut feed = inner.take(position.stream)?;
+            feed.resume(position, &subscription.watches).then_some(feed)
         });
         let feed = resumed.unwrap_or_else(|| Feed::new(stream, subscription));
         let name = feed.stream();
@@ -52,15 +52,15 @@ impl Streams {
     }
 
     /// The stream's body is gone; its feed stays for a while.
-    pub(crate) fn leave(&self, slot: &Slot) {
+    pub(crate) fn unregister(&self, slot: &Slot) {
         let mut inner = lock(&self.0);
         inner.open.retain(|(_, other)| !Arc::ptr_eq(other, slot));
-        inner.left.extend(lock(slot).take());
-        while inner.left.len() > LEFT_MAX
-            || inner.left.iter().map(Feed::len).sum::<usize>() > LEFT_ROWS_MAX
-            || inner.left.iter().map(Feed::watches_size).sum::<usize>() > LEFT_BYTES_MAX
+        inner.resumable.extend(lock(slot).take());
+        while inner.resumable.len() > RESUMABLE_MAX
+            || inner.resumable.iter().map(Feed::len).sum::<usize>() > RESUMABLE_ROWS_MAX
+            || inner.resumable.iter().map(Feed::watches_size).sum::<usize>() > RESUMABLE_BYTES_MAX
         {
-            inner.left.pop_front();
+            inner.resumable.pop_front();
         }
     }
 }
@@ -69,8 +69,8 @@ impl Inner {
     /// Takes over a feed, even from an open stream: a client may reconnect before its old connection is seen to be
     /// closed.
     fn take(&mut self, stream: u64) -> Option<Feed> {
-        if let Some(at) = self.left.iter().position(|feed| feed.stream() == stream) {
-            return self.left.remove(at);
+        if let Some(at) = self.resumable.iter().position(|feed| feed.stream() == stream) {
+            return self.resumable.remove(at);
         }
         self.open.iter().filter(|(name, _)| *name == stream).find_map(|(_, slot)| lock(slot).take())
     }

@@ -16,7 +16,7 @@ pub use lictor_core::event::{LANES, Lane};
 /// would; the lane of calls refuses them.
 const LANE_MAX: [usize; LANES] = [16_384, 16_384, 65_536, 16_384, 16_384];
 /// Maximum number of events of each lane that one turn takes.
-const A_TURN: [usize; LANES] = [usize::MAX, 1024, usize::MAX, usize::MAX, 512];
+const TURN_MAX: [usize; LANES] = [usize::MAX, 1024, usize::MAX, usize::MAX, 512];
 
 /// The lane is full; the event was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ struct Lanes {
 #[derive(Debug, Default)]
 pub struct Mailbox {
     lanes: Mutex<Lanes>,
-    news: Condvar,
+    not_empty: Condvar,
 }
 
 impl Mailbox {
@@ -52,7 +52,7 @@ impl Mailbox {
         queue.push_back(event);
         drop(lanes);
         if is_first {
-            self.news.notify_one();
+            self.not_empty.notify_one();
         }
         Ok(())
     }
@@ -61,9 +61,9 @@ impl Mailbox {
     pub fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
         let idle = |lanes: &mut Lanes| !lanes.closed && lanes.queues.iter().all(VecDeque::is_empty);
         let (mut lanes, _) =
-            self.news.wait_timeout_while(self.lock(), timeout, idle).unwrap_or_else(PoisonError::into_inner);
-        for (queue, ration) in lanes.queues.iter_mut().zip(A_TURN) {
-            let count = queue.len().min(ration);
+            self.not_empty.wait_timeout_while(self.lock(), timeout, idle).unwrap_or_else(PoisonError::into_inner);
+        for (queue, turn_max) in lanes.queues.iter_mut().zip(TURN_MAX) {
+            let count = queue.len().min(turn_max);
             turn.extend(queue.drain(..count));
         }
         !lanes.closed
@@ -72,7 +72,7 @@ impl Mailbox {
     /// Lets the reader stop after its next turn.
     pub fn close(&self) {
         self.lock().closed = true;
-        self.news.notify_all();
+        self.not_empty.notify_all();
     }
 }
 
@@ -102,12 +102,12 @@ mod tests {
         mailbox.take(Duration::ZERO, &mut turn);
         let first = tickets(&mut turn);
         assert_eq!(first[..4], [1, 2, 3, 1000]);
-        assert_eq!(first.len(), 3 + A_TURN[Lane::Calls as usize]);
+        assert_eq!(first.len(), 3 + TURN_MAX[Lane::Calls as usize]);
         mailbox.push(Lane::Consensus, event(4)).expect("there is room");
         mailbox.take(Duration::ZERO, &mut turn);
         assert_eq!(
             tickets(&mut turn)[..2],
-            [4, 1000 + A_TURN[Lane::Calls as usize] as u64],
+            [4, 1000 + TURN_MAX[Lane::Calls as usize] as u64],
             "a flood of calls delays no peer"
         );
     }

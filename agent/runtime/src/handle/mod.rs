@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{oneshot, watch};
 
 /// Callers that wait for an answer, by ticket.
-type Waiting = HashMap<Ticket, oneshot::Sender<Answer>>;
+type Waiters = HashMap<Ticket, oneshot::Sender<Answer>>;
 
 /// State shared between the agent's thread and its callers.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub struct Handle {
     /// Set by a leave without `rejoin_after_leave`. Held while a list of peers is written.
     pub(crate) has_forgotten_peers: Mutex<bool>,
     tickets: AtomicU64,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Waiters>,
 }
 
 impl Handle {
@@ -93,7 +93,7 @@ impl Handle {
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, Waiters> {
         lock(&self.waiting)
     }
 
@@ -110,17 +110,17 @@ impl Handle {
 
     /// Sends an answer to the caller that waits under the ticket, if it still does.
     pub fn answer(&self, ticket: Ticket, answer: Answer) {
-        let asker = self.waiting().remove(&ticket);
-        if let Some(asker) = asker {
-            let _ = asker.send(answer);
+        let waiter = self.waiting().remove(&ticket);
+        if let Some(waiter) = waiter {
+            let _ = waiter.send(answer);
         }
     }
 
-    async fn ask(&self, deadline: Instant, event: impl FnOnce(Ticket) -> Event) -> Answer {
+    async fn request(&self, deadline: Instant, event: impl FnOnce(Ticket) -> Event) -> Answer {
         let ticket = self.ticket();
         let (sender, answer) = oneshot::channel();
         self.waiting().insert(ticket, sender);
-        let guard = Forget { handle: self, ticket };
+        let guard = TicketGuard { handle: self, ticket };
         if self.mailbox.push(Lane::Calls, event(ticket)).is_err() {
             return Answer::Unserved(Unserved::Busy);
         }
@@ -145,22 +145,22 @@ impl Handle {
     /// Proposes a command on this server.
     pub async fn write(&self, command: Command, deadline: Instant) -> Answer {
         let kind = match &command {
-            Command::Register(_) => Some(meter::Event::CatalogRegister),
-            Command::Deregister(_) => Some(meter::Event::CatalogDeregister),
-            Command::Kv(_) | Command::Fenced(..) => Some(meter::Event::KvApply),
-            Command::Txn(_) => Some(meter::Event::TxnApply),
-            Command::Session(SessionCommand::Renew(_)) => Some(meter::Event::SessionRenew),
-            Command::Session(_) => Some(meter::Event::SessionApply),
-            Command::Prepared(_) => Some(meter::Event::PreparedApply),
+            Command::Register(_) => Some(meter::Metric::CatalogRegister),
+            Command::Deregister(_) => Some(meter::Metric::CatalogDeregister),
+            Command::Kv(_) | Command::Fenced(..) => Some(meter::Metric::KvApply),
+            Command::Txn(_) => Some(meter::Metric::TxnApply),
+            Command::Session(SessionCommand::Renew(_)) => Some(meter::Metric::SessionRenew),
+            Command::Session(_) => Some(meter::Metric::SessionApply),
+            Command::Prepared(_) => Some(meter::Metric::PreparedApply),
             _ => None,
         };
         let _in_flight = self.in_flight.subscribe();
-        self.meter.count(meter::Event::RaftApply, 1);
-        let begun = clock::now();
-        let answer = self.ask(deadline, |ticket| Event::Write { ticket, command }).await;
-        let took = clock::now().since(begun);
+        self.meter.count(meter::Metric::RaftApply, 1);
+        let start = clock::now();
+        let answer = self.request(deadline, |ticket| Event::Write { ticket, command }).await;
+        let took = clock::now().since(start);
         if matches!(answer, Answer::Applied(_)) {
-            self.meter.took(meter::Event::CommitTime, took);
+            self.meter.took(meter::Metric::CommitTime, took);
             if let Some(kind) = kind {
                 self.meter.took(kind, took);
             }
@@ -170,44 +170,44 @@ impl Handle {
 
     /// Asks a quorum for the index that a consistent read must wait for.
     pub async fn read_index(&self, deadline: Instant) -> Answer {
-        let begun = clock::now();
-        let answer = self.ask(deadline, |ticket| Event::ReadIndex { ticket }).await;
-        self.meter.took(meter::Event::ConsistentRead, clock::now().since(begun));
+        let start = clock::now();
+        let answer = self.request(deadline, |ticket| Event::ReadIndex { ticket }).await;
+        self.meter.took(meter::Metric::ConsistentRead, clock::now().since(start));
         answer
     }
 
     /// Has the agent carry out an action.
     pub async fn act(&self, act: Act, deadline: Instant) -> Answer {
-        self.ask(deadline, |ticket| Event::Act { ticket, act }).await
+        self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 
     /// Hands over settings that were read again.
     pub async fn configure(&self, owned: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
-        self.ask(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
+        self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
     }
 
     /// Joins through these addresses.
     pub async fn join(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
-        self.ask(deadline, |ticket| Event::Join { addresses, ticket }).await
+        self.request(deadline, |ticket| Event::Join { addresses, ticket }).await
     }
 
     pub(crate) async fn join_configured(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
-        self.ask(deadline, |ticket| Event::JoinConfigured { addresses, ticket }).await
+        self.request(deadline, |ticket| Event::JoinConfigured { addresses, ticket }).await
     }
 
     /// Joins the WAN pool through these addresses.
     pub(crate) async fn join_wan(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
-        self.ask(deadline, |ticket| Event::Wan(WanEvent::Join { addresses, ticket })).await
+        self.request(deadline, |ticket| Event::Wan(WanEvent::Join { addresses, ticket })).await
     }
 }
 
 /// Removes the ticket of a caller that has gone away, so that unanswered tickets do not pile up.
-struct Forget<'a> {
+struct TicketGuard<'a> {
     handle: &'a Handle,
     ticket: Ticket,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for TicketGuard<'_> {
     fn drop(&mut self) {
         self.handle.waiting().remove(&self.ticket);
     }

@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 
 /// Number of open connections of each address (`limits.http_max_conns_per_client`).
 #[derive(Debug)]
-pub struct Connections {
+pub struct ConnectionLimiter {
     /// 0 for no limit.
     max: AtomicUsize,
     open: Mutex<HashMap<IpAddr, usize>>,
 }
 
-impl Connections {
+impl ConnectionLimiter {
     pub fn new(max: usize) -> Self {
         Self { max: AtomicUsize::new(max), open: Mutex::default() }
     }
@@ -24,7 +24,7 @@ impl Connections {
         self.max.store(max, Ordering::Relaxed);
     }
 
-    pub(crate) fn enter(self: &Arc<Self>, from: IpAddr) -> Option<Seat> {
+    pub(crate) fn acquire(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
         let mut open = lock(&self.open);
         let count = open.entry(from).or_default();
         let max = self.max.load(Ordering::Relaxed);
@@ -32,17 +32,17 @@ impl Connections {
             return None;
         }
         *count += 1;
-        Some(Seat { connections: Arc::clone(self), from })
+        Some(ConnectionPermit { connections: Arc::clone(self), from })
     }
 }
 
 /// One open connection, counted until it is dropped.
-pub(crate) struct Seat {
-    connections: Arc<Connections>,
+pub(crate) struct ConnectionPermit {
+    connections: Arc<ConnectionLimiter>,
     from: IpAddr,
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut open = lock(&self.connections.open);
         if let Some(count) = open.get_mut(&self.from) {

@@ -25,10 +25,10 @@ const FILTER_BYTES_PER_WAITER: usize = 2 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("callers without a token have used up their share of this agent's {0}; send a token, or try again later")]
-pub(crate) struct Exhausted(&'static str);
+pub(crate) struct QuotaError(&'static str);
 
-impl From<Exhausted> for Reply {
-    fn from(exhausted: Exhausted) -> Self {
+impl From<QuotaError> for Reply {
+    fn from(exhausted: QuotaError) -> Self {
         Self::text(429, exhausted.to_string())
     }
 }
@@ -47,9 +47,9 @@ impl Pool {
         Self { name, units: limited.then(|| Arc::new(Semaphore::new(units))) }
     }
 
-    fn acquire(&self, units: usize) -> Result<Permit, Exhausted> {
+    fn acquire(&self, units: usize) -> Result<Permit, QuotaError> {
         let units = u32::try_from(units).unwrap_or(u32::MAX);
-        self.units.clone().map(|pool| pool.try_acquire_many_owned(units).or(Err(Exhausted(self.name)))).transpose()
+        self.units.clone().map(|pool| pool.try_acquire_many_owned(units).or(Err(QuotaError(self.name)))).transpose()
     }
 }
 
@@ -77,13 +77,13 @@ impl AnonymousQuota {
     }
 
     /// Reserves memory for a request whose body of this length is yet to be read.
-    pub(crate) fn request(&self, call: &Call, body: usize) -> Result<Permit, Exhausted> {
+    pub(crate) fn request(&self, call: &Call, body: usize) -> Result<Permit, QuotaError> {
         // A body is copied once, when it is joined or forwarded.
         self.memory.acquire((read_bytes(call) + 2 * body).min(MEMORY_MAX))
     }
 
     /// Reserves a stream and its memory, unless its caller has a token. Invalid tokens were refused before.
-    pub(crate) fn stream(&self, source: &Source) -> Result<[Permit; 2], Exhausted> {
+    pub(crate) fn stream(&self, source: &Source) -> Result<[Permit; 2], QuotaError> {
         match source {
             Source::Log { call, .. } | Source::Figures(call) if is_anonymous(call.secret()) => {
                 Ok([self.monitors.acquire(1)?, None])

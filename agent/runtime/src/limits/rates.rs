@@ -11,22 +11,22 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Calls are counted as if each kept a place for as long as the rate says. A call that would have to wait longer than the
 /// burst allows is over the limit.
 #[derive(Debug, Default)]
-struct Queue {
+struct Schedule {
     /// When the last place will be free, in ns.
     free_at: AtomicU64,
 }
 
-impl Queue {
-    fn lets(&self, now: Instant, Rate { per_second, burst }: Rate) -> bool {
+impl Schedule {
+    fn admit(&self, now: Instant, Rate { per_second, burst }: Rate) -> bool {
         if per_second.is_infinite() {
             return true;
         }
         // A rate of 0 allows nothing.
-        let place = if per_second > 0.0 { 1e9 / per_second } else { return false };
-        let wait_max = place * (f64::from(burst) - 1.0).max(0.0);
+        let interval = if per_second > 0.0 { 1e9 / per_second } else { return false };
+        let wait_max = interval * (f64::from(burst) - 1.0).max(0.0);
         let enter = |free_at: u64| {
             let from = free_at.max(now.0);
-            ((from - now.0) as f64 <= wait_max).then_some(from.saturating_add(place as u64))
+            ((from - now.0) as f64 <= wait_max).then_some(from.saturating_add(interval as u64))
         };
         self.free_at.fetch_update(Relaxed, Relaxed, enter).is_ok()
     }
@@ -34,23 +34,23 @@ impl Queue {
 
 /// The limits of this agent, and how far they are used.
 #[derive(Debug)]
-pub struct Rates {
+pub struct RateLimiter {
     limits: ArcSwap<RateLimits>,
     server: bool,
-    reads: Queue,
-    writes: Queue,
-    calls: Queue,
+    reads: Schedule,
+    writes: Schedule,
+    calls: Schedule,
 }
 
 /// A call that is over a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Over {
+pub struct RateExceeded {
     pub limit: &'static str,
     /// The answer; `None` if the limit is only watched.
     pub refusal: Option<Reply>,
 }
 
-impl Rates {
+impl RateLimiter {
     pub fn new(limits: RateLimits, server: bool) -> Self {
         let (reads, writes, calls) = Default::default();
         Self { limits: ArcSwap::from_pointee(limits), server, reads, writes, calls }
@@ -60,14 +60,14 @@ impl Rates {
     pub fn set(&self, limits: RateLimits) {
         if **self.limits.load() != limits {
             self.limits.store(limits.into());
-            [&self.reads, &self.writes, &self.calls].iter().for_each(|queue| queue.free_at.store(0, Relaxed));
+            [&self.reads, &self.writes, &self.calls].iter().for_each(|schedule| schedule.free_at.store(0, Relaxed));
         }
     }
 
     /// Counts a call about the catalog: on a server one that it serves, on another agent one that it passes on.
-    pub fn count(&self, now: Instant, operation: Operation) -> Option<Over> {
+    pub fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
         let limits = self.limits.load();
-        let (queue, rate, limit, enforced) = match operation {
+        let (schedule, rate, limit, enforced) = match operation {
             _ if !self.server => (&self.calls, limits.rpc, "limits.rpc_rate", true),
             _ if limits.enforcement == Enforcement::Disabled => return None,
             Operation::Read => (&self.reads, limits.read, "limits.request_limits.read_rate", false),
@@ -75,7 +75,7 @@ impl Rates {
                 (&self.writes, limits.write, "limits.request_limits.write_rate", false)
             }
         };
-        if queue.lets(now, rate) {
+        if schedule.admit(now, rate) {
             return None;
         }
         let text = format!(
@@ -83,7 +83,7 @@ impl Rates {
             rate.per_second
         );
         let enforced = enforced || limits.enforcement == Enforcement::Enforcing;
-        Some(Over { limit, refusal: enforced.then(|| Reply::text(429, text).with("retry-after", "1")) })
+        Some(RateExceeded { limit, refusal: enforced.then(|| Reply::text(429, text).with("retry-after", "1")) })
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
             write: rate(10.0, 5),
             rpc: rate(1.0, 1),
         };
-        let rates = Rates::new(limits, true);
+        let rates = RateLimiter::new(limits, true);
         let over = |at_ms: u64, operation| rates.count(Instant(0) + Duration::from_millis(at_ms), operation);
         assert_eq!((0..9).filter(|_| over(0, Operation::Write).is_none()).count(), 5);
         assert_eq!((0..9).filter(|_| over(200, Operation::Write).is_none()).count(), 2);
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(over(200, Operation::Write).expect("watched").refusal, None);
         rates.set(RateLimits { enforcement: Enforcement::Disabled, ..limits });
         assert_eq!(over(200, Operation::Write), None);
-        let client = Rates::new(limits, false);
+        let client = RateLimiter::new(limits, false);
         assert_eq!(client.count(Instant(0), Operation::Read), None);
         assert_eq!(client.count(Instant(0), Operation::Write).map(|over| over.limit), Some("limits.rpc_rate"));
     }

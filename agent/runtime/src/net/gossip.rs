@@ -28,14 +28,14 @@ pub async fn exchange(
     timeout: Duration,
     connected: impl FnOnce(),
 ) -> Result<Bytes, DialError> {
-    let asked = async {
+    let round_trip = async {
         let mut stream = super::dial::member(source, to).await?;
         connected();
         write_frame(&mut stream, body).await?;
         read_frame(&mut stream).await
     };
-    match tokio::time::timeout(timeout, asked).await {
-        Ok(Ok(answer)) => Ok(answer),
+    match tokio::time::timeout(timeout, round_trip).await {
+        Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err(DialError::Refused),
         Ok(Err(_)) => Err(DialError::Unreachable),
         Err(_) => Err(DialError::TimedOut),

@@ -1,7 +1,7 @@
 //! Resolves what is given to `join` and `retry_join` to addresses.
 
 use super::lookup::lookup;
-use super::mdns::Neighbours;
+use super::mdns::MdnsDiscovery;
 use crate::os::clock;
 use crate::os::process::Group;
 use futures_util::future::join_all;
@@ -19,22 +19,22 @@ use tokio::time::timeout;
 /// Maximum number of addresses tried for one join.
 const ADDRESSES_MAX: usize = 64;
 /// Maximum time to resolve one name.
-const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum time for a program to name the members.
-const PROGRAM_WITHIN: Duration = Duration::from_secs(10);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes that are read of what it prints.
 const PROGRAM_OUTPUT_MAX: u64 = 64 * 1024;
 
 /// The names that a program prints, separated by blanks or commas.
-async fn told_by(command: &str) -> Result<Vec<String>, String> {
+async fn run_program(command: &str) -> Result<Vec<String>, String> {
     let mut words = command.split_whitespace();
     let program = words.next().ok_or("exec= needs a program")?;
     // Errors name only the program: its arguments may be credentials.
-    let mut started = Command::new(program);
-    started.args(words).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut child_command = Command::new(program);
+    child_command.args(words).stdin(Stdio::null()).stdout(Stdio::piped());
     let (mut child, group) =
-        Group::spawn(&mut started).map_err(|error| format!("{program:?} cannot be started: {error}"))?;
+        Group::spawn(&mut child_command).map_err(|error| format!("{program:?} cannot be started: {error}"))?;
     let mut printed = Vec::new();
     let ended = async {
         if let Some(output) = child.stdout.take() {
@@ -42,11 +42,11 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
         }
         child.wait().await
     };
-    match timeout(PROGRAM_WITHIN, ended).await {
+    match timeout(PROGRAM_TIMEOUT, ended).await {
         Ok(Ok(status)) if status.success() => group.release(),
         Ok(Ok(status)) => return Err(format!("{program:?} failed: {status}")),
         Ok(Err(error)) => return Err(format!("{program:?} cannot be read: {error}")),
-        Err(_late) => return Err(format!("{program:?} did not end within {PROGRAM_WITHIN:?}")),
+        Err(_late) => return Err(format!("{program:?} did not end within {PROGRAM_TIMEOUT:?}")),
     }
     let text = String::from_utf8_lossy(&printed);
     let names: Vec<String> =
@@ -62,7 +62,7 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
 pub async fn resolve_configured(
     names: &[String],
     facts: &Arc<Facts>,
-    neighbours: &Neighbours,
+    neighbours: &MdnsDiscovery,
 ) -> Result<Vec<SocketAddr>, String> {
     resolve(&discover(names, facts, neighbours).await?, facts.config.ports.serf_lan).await
 }
@@ -71,34 +71,34 @@ pub async fn resolve_configured(
 pub(crate) async fn discover(
     names: &[String],
     facts: &Arc<Facts>,
-    neighbours: &Neighbours,
+    neighbours: &MdnsDiscovery,
 ) -> Result<Vec<String>, String> {
-    let mut known = Vec::new();
+    let mut hosts = Vec::new();
     let mut problems = Vec::new();
     for name in names {
         match name.strip_prefix("exec=") {
             None if name.split_whitespace().any(|word| word == "provider=mdns") => {
                 match neighbours.find(name, facts).await {
-                    Ok(found) => known.extend(found.iter().map(SocketAddr::to_string)),
+                    Ok(found) => hosts.extend(found.iter().map(SocketAddr::to_string)),
                     Err(problem) => problems.push(problem),
                 }
             }
             None if name.contains("provider=") => match lictor_cloud::discover(name).await {
-                Ok(found) => known.extend(found),
+                Ok(found) => hosts.extend(found),
                 Err(error) => problems.push(format!("{:?}: {error}", lictor_base::redact::join_entry(name))),
             },
-            None => known.push(name.clone()),
-            Some(command) => match told_by(command).await {
-                Ok(told) => known.extend(told),
+            None => hosts.push(name.clone()),
+            Some(command) => match run_program(command).await {
+                Ok(names) => hosts.extend(names),
                 Err(problem) => problems.push(problem),
             },
         }
     }
-    if known.is_empty() {
+    if hosts.is_empty() {
         return Err(problems.join("; "));
     }
     problems.iter().for_each(|problem| tracing::warn!("joining without {problem}"));
-    Ok(known)
+    Ok(hosts)
 }
 
 /// Turns `host`, `host:port`, `ip`, `ip:port`, `[v6]` and `[v6]:port` into addresses.
@@ -127,8 +127,8 @@ pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, Str
 async fn resolve_one(name: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
     let (host, port) =
         split(name).filter(|parts| *parts != ("", None)).ok_or("it is not a host with an optional port")?;
-    let found = timeout(RESOLVE_WITHIN, lookup(host, port.unwrap_or(default_port), Duration::MAX)).await;
+    let found = timeout(RESOLVE_TIMEOUT, lookup(host, port.unwrap_or(default_port), Duration::MAX)).await;
     found
-        .map_err(|_late| format!("no name server answered within {RESOLVE_WITHIN:?}"))?
+        .map_err(|_late| format!("no name server answered within {RESOLVE_TIMEOUT:?}"))?
         .map_err(|error| error.to_string())
 }

@@ -1,6 +1,6 @@
 //! Accepts connections for HTTP, gRPC, RPC, gossip and the sidecar.
 
-use crate::os::limits;
+use crate::os::open_files;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) async fn next<T, F: Future<Output = io::Result<T>>>(accept: impl Fn()
 pub async fn next_client<S: AsRawFd, A, F: Future<Output = io::Result<(S, A)>>>(accept: impl Fn() -> F) -> (S, A) {
     loop {
         let (stream, peer) = next(&accept).await;
-        if !limits::is_reserved(&stream) {
+        if !open_files::is_reserved(&stream) {
             return (stream, peer);
         }
     }

@@ -161,7 +161,7 @@ mod tests {
 
         let _all = resolver.threads.acquire_many(THREADS as u32 / 2).await;
         let error = resolver.resolve("web", wait).await.expect_err("no thread is free");
-        assert!(crate::os::lack::of(&error).is_some(), "{error}");
+        assert!(crate::os::exhaustion::of(&error).is_some(), "{error}");
         resolver.resolve("localhost", wait).await.expect("it needs no permit");
         RELEASE.get_or_init(|| ());
     }

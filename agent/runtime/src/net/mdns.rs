@@ -19,12 +19,12 @@ const DATACENTER: &str = "datacenter";
 
 /// What to look for: `provider=mdns`, and any of `service=`, `domain=` and `timeout=`.
 #[derive(Debug, PartialEq, Eq)]
-struct Wanted {
+struct Query {
     service: String,
     timeout: Duration,
 }
 
-impl Wanted {
+impl Query {
     fn read(entry: &str) -> Result<Self, String> {
         let mut service = SERVICE;
         let mut domain = "local";
@@ -51,30 +51,30 @@ impl Wanted {
 
 /// The agents of the local network. Announces this one from the first search on.
 #[derive(Clone, Default)]
-pub struct Neighbours(Arc<Mutex<Option<Responder>>>);
+pub struct MdnsDiscovery(Arc<Mutex<Option<Responder>>>);
 
 struct Responder {
     daemon: ServiceDaemon,
     announced: Vec<String>,
 }
 
-impl std::fmt::Debug for Neighbours {
+impl std::fmt::Debug for MdnsDiscovery {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Neighbours")
     }
 }
 
-impl Neighbours {
+impl MdnsDiscovery {
     /// The gossip addresses of the other agents in this datacenter that answer. The server that begins a cluster finds
     /// itself, as it has none to join.
     ///
     /// # Errors
     /// A sentence that says why there are none.
     pub async fn find(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, String> {
-        let wanted = Wanted::read(entry)?;
+        let query = Query::read(entry)?;
         let neighbours = self.clone();
         let facts = Arc::clone(facts);
-        let found = tokio::task::spawn_blocking(move || neighbours.search(&wanted, &facts)).await;
+        let found = tokio::task::spawn_blocking(move || neighbours.search(&query, &facts)).await;
         found.map_err(|broken| broken.to_string())?.map_err(|error| format!("{entry:?}: {error}"))
     }
 
@@ -93,11 +93,11 @@ impl Neighbours {
         Ok(daemon.clone())
     }
 
-    fn search(&self, wanted: &Wanted, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
-        let daemon = self.announce(&wanted.service, facts)?;
+    fn search(&self, query: &Query, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
+        let daemon = self.announce(&query.service, facts)?;
         let mut found = Vec::new();
-        let events = daemon.browse(&wanted.service)?;
-        let until = crate::os::clock::now() + wanted.timeout;
+        let events = daemon.browse(&query.service)?;
+        let until = crate::os::clock::now() + query.timeout;
         let own = SocketAddr::new(facts.config.addresses.advertise, facts.config.ports.serf_lan);
         while let Ok(event) = events.recv_timeout(crate::os::clock::time_until(until)) {
             let ServiceEvent::ServiceResolved(agent) = event else { continue };
@@ -107,7 +107,7 @@ impl Neighbours {
                 found.extend(addresses.map(|address| SocketAddr::new(address, agent.get_port())));
             }
         }
-        daemon.stop_browse(&wanted.service)?;
+        daemon.stop_browse(&query.service)?;
         if !facts.config.bootstrap {
             found.retain(|address| *address != own);
         }
@@ -134,11 +134,11 @@ mod tests {
 
     #[test]
     fn an_entry_says_what_to_look_for() {
-        let wanted =
-            |service: &str, seconds| Ok(Wanted { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
-        assert_eq!(Wanted::read("provider=mdns"), wanted("_lictor._tcp.local.", 5));
-        assert_eq!(Wanted::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), wanted("_a._tcp.x.", 2));
-        assert_eq!(Wanted::read("provider=mdns service=consul"), wanted("_consul._tcp.local.", 5));
-        assert!(Wanted::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
+        let query =
+            |service: &str, seconds| Ok(Query { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
+        assert_eq!(Query::read("provider=mdns"), query("_lictor._tcp.local.", 5));
+        assert_eq!(Query::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), query("_a._tcp.x.", 2));
+        assert_eq!(Query::read("provider=mdns service=consul"), query("_consul._tcp.local.", 5));
+        assert!(Query::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
     }
 }

@@ -3,10 +3,10 @@
 pub(crate) mod address;
 pub mod dial;
 pub mod gossip;
+pub mod idle;
 pub mod join;
 pub mod linger;
 pub mod listener;
 pub(crate) mod lookup;
 pub mod mdns;
-pub mod silence;
 pub mod sockets;

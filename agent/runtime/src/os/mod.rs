@@ -1,12 +1,12 @@
 //! The clock, the process's limits, signals and children, and the service manager.
 
 pub mod clock;
+pub mod exhaustion;
 pub mod init;
-pub mod lack;
-pub mod limits;
 pub mod machine;
-pub mod manager;
+pub mod open_files;
 pub mod process;
+pub mod service_manager;
 pub mod signals;
 pub(crate) mod task;
 pub(crate) mod throttle;

@@ -1,6 +1,6 @@
 //! Child processes and their process groups.
 
-use super::manager;
+use super::service_manager;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::io;
@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 
 /// Keeps a child of the agent from reporting to the service manager in the agent's name.
 pub fn hide_manager(command: &mut Command) {
-    for name in manager::VARIABLES {
+    for name in service_manager::VARIABLES {
         command.env_remove(name);
     }
 }

@@ -16,7 +16,7 @@ const READS_MAX: usize = 256;
 const GREETING_MAX: usize = 4096;
 
 impl Execution<'_> {
-    pub(super) async fn ask_tcp(&self, address: &str, tls: Option<TlsOptions>, timeout: Duration) -> Outcome {
+    pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, timeout: Duration) -> Outcome {
         // Before the probe's own timeout, which would blame the connection.
         let deadline = clock::now() + (timeout - timeout / 20);
         let failure = |cause: String| Outcome::Failed(format!("TCP check {address}: {cause}"));
@@ -30,17 +30,17 @@ impl Execution<'_> {
             let stream = Box::pin(self.send(stream, &database, tls))
                 .await
                 .map_err(|error| failed(&format!("TCP check {address}"), "", &error))?;
-            let judged = receive(stream, RESPONSE_MAX, deadline, |response| database.judge(response)).await;
-            judged.unwrap_or_else(|(end, _)| Err(format!("connected, but {end}"))).map_err(failure)
+            let verdict = receive(stream, RESPONSE_MAX, deadline, |response| database.judge(response)).await;
+            verdict.unwrap_or_else(|(end, _)| Err(format!("connected, but {end}"))).map_err(failure)
         };
         dialogue.await.err().unwrap_or(Outcome::Connected)
     }
 
     async fn expect_greeting(&self, stream: Box<dyn Stream>, deadline: Instant) -> Result<(), String> {
         let Some(pattern) = &self.pattern else { return Ok(()) };
-        let judged =
+        let verdict =
             receive(stream, GREETING_MAX, deadline, |greeting| pattern.matches(greeting).then_some(Ok(()))).await;
-        judged.unwrap_or_else(|(_, greeting)| {
+        verdict.unwrap_or_else(|(_, greeting)| {
             let greeting = if self.monitor.is_some() { String::new() } else { format!(" {}", quote(&greeting)) };
             Err(format!("the greeting{greeting} does not match expect {:?}", pattern.as_str()))
         })

@@ -15,12 +15,12 @@ use std::error::Error;
 use std::sync::{Mutex, MutexGuard};
 
 /// Maximum size of an answer about a program in bytes.
-const ANSWER_MAX: usize = 1 << 20;
+const RESPONSE_SIZE_MAX: usize = 1 << 20;
 /// Length of the header before each part of an output: the stream, three zeros, and the length of the part.
 const HEADER: usize = 8;
 const UNFINISHED_MAX: usize = 1024;
 
-type Failed = Box<dyn Error + Send + Sync>;
+type DockerError = Box<dyn Error + Send + Sync>;
 
 /// Where Docker listens: `DOCKER_HOST`, or its default.
 pub(super) fn host() -> String {
@@ -30,7 +30,7 @@ pub(super) fn host() -> String {
 
 /// The programs whose run has ended before them, oldest first. Docker does not end one when its client hangs up.
 #[derive(Debug, Default)]
-pub(super) struct Unfinished(Mutex<VecDeque<Program>>);
+pub(super) struct UnfinishedPrograms(Mutex<VecDeque<Program>>);
 
 #[derive(Debug)]
 struct Program {
@@ -39,14 +39,14 @@ struct Program {
     id: String,
 }
 
-impl Unfinished {
+impl UnfinishedPrograms {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Program>> {
         lock(&self.0)
     }
 }
 
 /// Records its program, if it still has one when it is dropped.
-struct RunGuard<'a>(&'a Unfinished, Option<Program>);
+struct RunGuard<'a>(&'a UnfinishedPrograms, Option<Program>);
 
 impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
@@ -60,7 +60,7 @@ impl Drop for RunGuard<'_> {
 
 /// Runs a program in a container, to its end.
 pub(super) async fn run(
-    unfinished: &Unfinished,
+    unfinished: &UnfinishedPrograms,
     host: &str,
     container: &str,
     args: &[String],
@@ -76,35 +76,35 @@ pub(super) async fn run(
 }
 
 async fn exec(
-    unfinished: &Unfinished,
+    unfinished: &UnfinishedPrograms,
     host: &str,
     container: &str,
     args: &[String],
     output_max: usize,
-) -> Result<(Option<i32>, Captured), Failed> {
+) -> Result<(Option<i32>, Captured), DockerError> {
     let docker = Docker::new(host)?;
     let command = (container.to_owned(), args.to_vec());
     let earlier = unfinished.lock().iter().find(|program| program.command == command).map(|program| program.id.clone());
     if let Some(id) = earlier {
-        let response = docker.ask(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?;
-        if response.status() != 404 && answer(response).await?["Running"] == true {
+        let response = docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?;
+        if response.status() != 404 && read_json(response).await?["Running"] == true {
             return Err("the program of an earlier run has timed out and still runs: end it in the container".into());
         }
         unfinished.lock().retain(|program| program.id != id);
     }
     let request = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
-    let made = docker.ask(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
-    let made = answer(made).await?;
-    let id = made["Id"].as_str().ok_or("the answer names no program")?;
+    let created = docker.send(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
+    let created = read_json(created).await?;
+    let id = created["Id"].as_str().ok_or("the answer names no program")?;
     let mut guard = RunGuard(unfinished, Some(Program { command, id: id.to_owned() }));
-    let started = docker.ask(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
+    let started = docker.send(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
-        answer(started).await?;
+        read_json(started).await?;
         return Err("the program was not started".into());
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
     guard.1 = None;
-    let ended = answer(docker.ask(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
+    let ended = read_json(docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))
 }
@@ -116,7 +116,7 @@ struct Docker {
 }
 
 impl Docker {
-    fn new(host: &str) -> Result<Self, Failed> {
+    fn new(host: &str) -> Result<Self, DockerError> {
         // reqwest sets up TLS even for plain HTTP; without roots it reads no files for that.
         lictor_pki::install_provider();
         let client = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
@@ -128,7 +128,7 @@ impl Docker {
         Ok(Self { client: client.build()?, base })
     }
 
-    async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Response, Failed> {
+    async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Response, DockerError> {
         let text = format!("{}{path}", self.base);
         let url = Url::parse(&text)?;
         // A URL resolves `..`, with which a container's name could select another endpoint.
@@ -140,9 +140,9 @@ impl Docker {
 }
 
 /// The JSON of an answer, or the message of a refusal.
-async fn answer(response: Response) -> Result<Value, Failed> {
+async fn read_json(response: Response) -> Result<Value, DockerError> {
     let status = response.status();
-    let body = Limited::new(reqwest::Body::from(response), ANSWER_MAX).collect().await?.to_bytes();
+    let body = Limited::new(reqwest::Body::from(response), RESPONSE_SIZE_MAX).collect().await?.to_bytes();
     let value: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(value);
@@ -155,7 +155,7 @@ async fn answer(response: Response) -> Result<Value, Failed> {
 pub(super) async fn read(
     mut body: impl Body<Data = Bytes, Error = reqwest::Error> + Unpin,
     output_max: usize,
-) -> Result<Captured, Failed> {
+) -> Result<Captured, DockerError> {
     let mut output = Tail::new(output_max);
     let mut header = Vec::with_capacity(HEADER);
     let mut left = 0;
@@ -226,7 +226,7 @@ mod tests {
                 tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
             }
         });
-        let unfinished = Unfinished::default();
+        let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
         assert!(matches!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
         let Outcome::Failed(why) = run(&unfinished, "ssh://a", "web", &args, 100).await else {
@@ -246,7 +246,7 @@ mod tests {
                 tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
             }
         });
-        let unfinished = Unfinished::default();
+        let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
         let output = Captured { tail: b"slow disk".to_vec(), total: 9 };
         assert_eq!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });

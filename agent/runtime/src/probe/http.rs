@@ -2,7 +2,7 @@
 
 use super::connection::{Connection, Failure, HEADER_LIST_MAX};
 use super::pool::{ClearGuard, LIFETIME, Target};
-use super::{Execution, failed, refusal};
+use super::{Execution, failed, os_error};
 use crate::limits::HEADERS_MAX;
 use crate::net::dial;
 use crate::net::lookup::ReqwestResolver;
@@ -41,7 +41,7 @@ const BODY_MAX: usize = 1 << 20;
 const SPARE: Duration = Duration::from_millis(10);
 
 /// An HTTP request to make.
-pub(super) struct Ask<'a> {
+pub(super) struct HttpProbe<'a> {
     pub(super) url: String,
     pub(super) method: String,
     pub(super) headers: BTreeMap<String, Vec<String>>,
@@ -54,7 +54,7 @@ pub(super) struct Ask<'a> {
     pub(super) pattern: Option<&'a Pattern>,
 }
 
-impl Ask<'_> {
+impl HttpProbe<'_> {
     /// Whether the definition opts into the reuse of connections.
     fn keeps_alive(&self) -> bool {
         self.headers.iter().any(|(name, values)| {
@@ -69,43 +69,43 @@ impl Ask<'_> {
 }
 
 /// What a request has led to.
-enum Answered {
+enum Step {
     Done(Outcome),
     /// With whether the method and the body stay.
     Redirected(Url, bool),
 }
 
 impl Execution<'_> {
-    pub(super) async fn ask_http(&self, ask: Ask<'_>, limit: Duration) -> Outcome {
-        let mut what = name(&ask.method, &ask.url);
-        self.try_http(ask, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
+    pub(super) async fn check_http(&self, probe: HttpProbe<'_>, limit: Duration) -> Outcome {
+        let mut what = name(&probe.method, &probe.url);
+        self.try_http(probe, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
     }
 
     /// Sends a request that needs no proxy, as those of most checks. A client for everything would cost more than the
     /// request.
-    async fn ask_directly(
+    async fn request_directly(
         &self,
         url: &Url,
         method: Method,
         mut headers: HeaderMap,
-        ask: &Ask<'_>,
+        probe: &HttpProbe<'_>,
         limit: Duration,
         what: &mut String,
-    ) -> Result<Answered, Failure> {
+    ) -> Result<Step, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
         headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
-        let mut request = Request::new(Full::new(Bytes::from(ask.body.clone())));
+        let mut request = Request::new(Full::new(Bytes::from(probe.body.clone())));
         *request.method_mut() = method;
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
         *request.headers_mut() = headers;
         // Other requests must not be repeated when an idle connection fails.
-        let keeps_alive = ask.keeps_alive() && request.method().is_safe();
+        let keeps_alive = probe.keeps_alive() && request.method().is_safe();
         if keeps_alive {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static(KEEP_ALIVE));
-            if let Some(answer) = Box::pin(self.ask_on_idle_connection(&peers, request.clone(), url, ask)).await {
-                return Ok(answer);
+            if let Some(step) = Box::pin(self.request_on_idle_connection(&peers, request.clone(), url, probe)).await {
+                return Ok(step);
             }
         }
         let connected = dial::any(&peers).await;
@@ -116,7 +116,7 @@ impl Execution<'_> {
         let target = if keeps_alive {
             // Firewalls silently drop idle connections, and the next run would time out.
             dial::keep_alive(&socket2::SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
-            Some(ask.target(url, stream.peer_addr()?))
+            Some(probe.target(url, stream.peer_addr()?))
         } else {
             None
         };
@@ -125,30 +125,30 @@ impl Execution<'_> {
         } else {
             // Boxed, so that checks without TLS do not reserve memory for it.
             Box::pin(async {
-                let (stream, until) = self.start_https(stream, host, &ask.tls).await?;
+                let (stream, until) = self.start_https(stream, host, &probe.tls).await?;
                 Ok::<_, Failure>((Connection::https(stream).await?, until))
             })
             .await?
         };
         let response = connection.send(request).await?;
-        let answer = connection.drive(receive(response, url, ask)).await;
+        let step = connection.drive(receive(response, url, probe)).await;
         if let Some((target, until)) = target.zip(until) {
             self.release(target, connection, until);
         }
-        Ok(answer)
+        Ok(step)
     }
 
     /// `None` if there is no such connection, or it fails: a server may end an idle one at any time, so only
     /// a new one can show that the service is unreachable.
-    async fn ask_on_idle_connection(
+    async fn request_on_idle_connection(
         &self,
         peers: &[SocketAddr],
         request: Request<Full<Bytes>>,
         url: &Url,
-        ask: &Ask<'_>,
-    ) -> Option<Answered> {
+        probe: &HttpProbe<'_>,
+    ) -> Option<Step> {
         let take = |target| Some((self.shared.connections.take(&target, clock::now())?, target));
-        let ((mut connection, until), target) = peers.iter().map(|peer| ask.target(url, *peer)).find_map(take)?;
+        let ((mut connection, until), target) = peers.iter().map(|peer| probe.target(url, *peer)).find_map(take)?;
         let response = {
             // If this run times out, the others may be dead too, and each would fail another run.
             let mut guard = ClearGuard { pool: &self.shared.connections, target: Some(&target) };
@@ -160,9 +160,9 @@ impl Execution<'_> {
             return None;
         }
         self.note_certificate(connection.certificate.as_deref());
-        let answer = connection.drive(receive(response, url, ask)).await;
+        let step = connection.drive(receive(response, url, probe)).await;
         self.release(target, connection, until);
-        Some(answer)
+        Some(step)
     }
 
     fn release(&self, target: Target, mut connection: Connection, until: Instant) {
@@ -172,8 +172,8 @@ impl Execution<'_> {
     }
 
     /// A client for proxies, credentials and redirects.
-    fn http_client(&self, ask: &Ask<'_>, headers: &HeaderMap) -> reqwest::ClientBuilder {
-        let redirects = if ask.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
+    fn http_client(&self, probe: &HttpProbe<'_>, headers: &HeaderMap) -> reqwest::ClientBuilder {
+        let redirects = if probe.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
         // Over HTTP/2, reqwest would send the URL's host beside a different `Host`, which servers may refuse.
         let protocols = if headers.contains_key(HOST) { &["http/1.1"] } else { client::HTTP };
         Client::builder()
@@ -183,29 +183,29 @@ impl Execution<'_> {
             .tls_info(true)
             .http1_max_headers(HEADERS_MAX)
             .http2_max_header_list_size(HEADER_LIST_MAX)
-            .tls_backend_preconfigured(self.tls_config(&ask.tls, protocols))
+            .tls_backend_preconfigured(self.tls_config(&probe.tls, protocols))
     }
 
     /// If connecting fails, `what` gets the address.
-    async fn try_http(&self, ask: Ask<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
-        let mut url = Url::parse(&with_host(&ask.url))?;
-        let method = Method::from_bytes(ask.method.as_bytes())?;
-        let mut headers = headers(&ask.headers)?;
+    async fn try_http(&self, probe: HttpProbe<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
+        let mut url = Url::parse(&with_host(&probe.url))?;
+        let method = Method::from_bytes(probe.method.as_bytes())?;
+        let mut headers = headers(&probe.headers)?;
         if self.monitor.is_some() {
-            return Box::pin(self.ask_as_monitor(url, method, headers, ask, limit, what)).await;
+            return Box::pin(self.request_as_monitor(url, method, headers, probe, limit, what)).await;
         }
         // A redirect of another method may change the method, which is left to the client below.
-        let followed = !ask.follow_redirects || method.is_safe();
+        let followed = !probe.follow_redirects || method.is_safe();
         let anonymous = url.username().is_empty() && url.password().is_none();
         if followed && anonymous && matches!(url.scheme(), "http" | "https") && self.shared.proxies.of(&url).is_none() {
-            let next = match self.ask_directly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
-                Answered::Done(outcome) => return Ok(outcome),
-                Answered::Redirected(next, _) => next,
+            let next = match self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await? {
+                Step::Done(outcome) => return Ok(outcome),
+                Step::Redirected(next, _) => next,
             };
             follow(&mut url, next, &mut headers);
         }
         let mut peers = Vec::new();
-        let server_name = Some(&ask.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
+        let server_name = Some(&probe.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
         if server_name.is_some() || self.shared.proxies.of(&url).is_none() {
             let host = url.host_str().unwrap_or_default().to_owned();
             let port = url.port_or_known_default().unwrap_or_default();
@@ -217,7 +217,7 @@ impl Execution<'_> {
                 url.set_host(Some(name))?;
             }
         }
-        let mut client = self.http_client(&ask, &headers).dns_resolver(Arc::new(ReqwestResolver(limit)));
+        let mut client = self.http_client(&probe, &headers).dns_resolver(Arc::new(ReqwestResolver(limit)));
         if !peers.is_empty() {
             client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &peers);
         }
@@ -228,25 +228,25 @@ impl Execution<'_> {
             let proxies = Arc::clone(&self.shared.proxies);
             client.proxy(Proxy::custom(move |url| proxies.of(url)))
         };
-        let sent = client.build()?.request(method, url).headers(headers).body(ask.body.clone()).send().await;
+        let sent = client.build()?.request(method, url).headers(headers).body(probe.body.clone()).send().await;
         if let (Err(error), Some(peer)) = (&sent, peers.first())
             && error.is_connect()
-            && refusal(error).is_some()
+            && os_error(error).is_some()
         {
             what.push_str(&format!(": dial tcp {peer}"));
         }
         let response = sent?;
         self.note_certificate(response.extensions().get().and_then(reqwest::tls::TlsInfo::peer_certificate));
-        Ok(answered(response, &ask).await)
+        Ok(read_outcome(response, &probe).await)
     }
 
     /// Follows redirects itself, so that `monitor.allow` applies to every connection.
-    async fn ask_as_monitor(
+    async fn request_as_monitor(
         &self,
         mut url: Url,
         mut method: Method,
         mut headers: HeaderMap,
-        mut ask: Ask<'_>,
+        mut probe: HttpProbe<'_>,
         limit: Duration,
         what: &mut String,
     ) -> Result<Outcome, Failure> {
@@ -260,13 +260,13 @@ impl Execution<'_> {
                 return Ok(Outcome::Forbidden("monitors request only http and https URLs".to_owned()));
             }
             let (next, repeats) =
-                match self.ask_directly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
-                    Answered::Done(outcome) => return Ok(outcome),
-                    Answered::Redirected(next, repeats) => (next, repeats),
+                match self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await? {
+                    Step::Done(outcome) => return Ok(outcome),
+                    Step::Redirected(next, repeats) => (next, repeats),
                 };
             if !repeats && method != Method::HEAD {
                 method = Method::GET;
-                ask.body = String::new();
+                probe.body = String::new();
             }
             follow(&mut url, next, &mut headers);
         }
@@ -284,23 +284,23 @@ fn follow(url: &mut Url, next: Url, headers: &mut HeaderMap) {
     *url = next;
 }
 
-async fn receive(response: hyper::Response<Incoming>, url: &Url, ask: &Ask<'_>) -> Answered {
+async fn receive(response: hyper::Response<Incoming>, url: &Url, probe: &HttpProbe<'_>) -> Step {
     let response: Response = response.map(Body::wrap).into();
-    match redirect(url, &response).filter(|_| ask.follow_redirects) {
-        Some(next) => Answered::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
-        None => Answered::Done(answered(response, ask).await),
+    match redirect(url, &response).filter(|_| probe.follow_redirects) {
+        Some(next) => Step::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
+        None => Step::Done(read_outcome(response, probe).await),
     }
 }
 
 /// The outcome of an answer, with what soon comes of its body.
-async fn answered(mut response: Response, ask: &Ask<'_>) -> Outcome {
+async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome {
     let code = response.status();
     let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {
         Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
-    let mut body = Tail::new(ask.output_max);
-    let pattern = ask.pattern.filter(|_| code.is_success());
+    let mut body = Tail::new(probe.output_max);
+    let pattern = probe.pattern.filter(|_| code.is_success());
     let mut start = Vec::new();
     let rest = async {
         let mut size = 0;
@@ -317,15 +317,15 @@ async fn answered(mut response: Response, ask: &Ask<'_>) -> Outcome {
             }
         }
     };
-    let left = ask.until.since(clock::now()).saturating_sub(SPARE);
+    let left = probe.until.since(clock::now()).saturating_sub(SPARE);
     let _whole = timeout(if pattern.is_some() { left } else { left.min(BODY_TIME) }, rest).await;
     if let Some(pattern) = pattern.filter(|pattern| !pattern.matches(&start)) {
-        let url = lictor_base::redact::url(&ask.url);
+        let url = lictor_base::redact::url(&probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();
         return Outcome::Failed(format!(
             "HTTP {} {url}: {} {reason}, but the body does not match expect {pattern:?}. Output: {body}",
-            ask.method,
+            probe.method,
             code.as_u16()
         ));
     }

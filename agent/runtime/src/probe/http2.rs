@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// Maximum size of an answer about a service's health in bytes.
-const ANSWER_MAX: usize = 4096;
+const RESPONSE_SIZE_MAX: usize = 4096;
 
 /// The states of `HealthCheckResponse`, by number.
 const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
@@ -60,7 +60,7 @@ impl Execution<'_> {
         ping.await.map_or_else(|error| failed("HTTP2 ping failed", "", &error), |()| Outcome::Connected)
     }
 
-    pub(super) async fn ask_grpc(
+    pub(super) async fn check_grpc(
         &self,
         address: &str,
         service: &str,
@@ -83,43 +83,43 @@ impl Execution<'_> {
             Ok(request) => request,
             Err(error) => return failed("gRPC check", "", &error),
         };
-        let ask = async {
+        let check = async {
             let (requests, connection) = h2::client::handshake(stream).await?;
-            let answer = async {
+            let call = async {
                 let (response, mut body) = requests.ready().await?.send_request(request, false)?;
                 // prost encodes a string as a message with that field 1, which is a `HealthCheckRequest`.
                 body.send_data(lictor_xds::frame(&service.to_owned()), true)?;
                 let (head, body) = response.await?.into_parts();
                 let (message, trailers) = read(body).await?;
-                Ok(judged(&head.headers, &message, &trailers))
+                Ok(parse_health(&head.headers, &message, &trailers))
             };
-            let mut answer = std::pin::pin!(answer);
+            let mut call = std::pin::pin!(call);
             let ended = tokio::select! {
-                answer = &mut answer => return answer,
+                call = &mut call => return call,
                 ended = connection => ended,
             };
             // The response may have arrived together with GOAWAY (RFC 9113 §6.8).
-            answer.await.map_err(|error| ended.err().unwrap_or(error))
+            call.await.map_err(|error| ended.err().unwrap_or(error))
         };
-        ask.await.unwrap_or_else(|error: h2::Error| failed("gRPC check", "", &error))
+        check.await.unwrap_or_else(|error: h2::Error| failed("gRPC check", "", &error))
     }
 }
 
 async fn read(mut body: RecvStream) -> Result<(Vec<u8>, HeaderMap), h2::Error> {
     let mut message = Vec::new();
-    while message.len() < ANSWER_MAX
+    while message.len() < RESPONSE_SIZE_MAX
         && let Some(chunk) = body.data().await
     {
         let chunk = chunk?;
         body.flow_control().release_capacity(chunk.len())?;
         message.extend_from_slice(&chunk);
     }
-    let trailers = if message.len() < ANSWER_MAX { body.trailers().await? } else { None };
+    let trailers = if message.len() < RESPONSE_SIZE_MAX { body.trailers().await? } else { None };
     Ok((message, trailers.unwrap_or_default()))
 }
 
 /// What a reply says: its status is in the trailers, or, without a message, in the headers.
-pub(super) fn judged(headers: &HeaderMap, message: &[u8], trailers: &HeaderMap) -> Outcome {
+pub(super) fn parse_health(headers: &HeaderMap, message: &[u8], trailers: &HeaderMap) -> Outcome {
     let text = |name: &str| {
         let value = trailers.get(name).or_else(|| headers.get(name))?;
         Some(String::from_utf8_lossy(value.as_bytes()).into_owned())

@@ -24,9 +24,9 @@ pub fn docker_output(bytes: &[u8]) -> Verdict {
 pub fn grpc_health(bytes: &[u8]) -> Verdict {
     let headers = HeaderMap::new();
     let mut trailers = HeaderMap::new();
-    assert!(matches!(http2::judged(&headers, bytes, &trailers), Outcome::Failed(_)));
+    assert!(matches!(http2::parse_health(&headers, bytes, &trailers), Outcome::Failed(_)));
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
-    match http2::judged(&headers, bytes, &trailers) {
+    match http2::parse_health(&headers, bytes, &trailers) {
         Outcome::Failed(why) => Err(why),
         _ => Ok(()),
     }

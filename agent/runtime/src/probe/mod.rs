@@ -17,13 +17,13 @@ mod script;
 mod stream;
 
 use self::connection::Connection;
-use self::http::Ask;
+use self::http::HttpProbe;
 use self::pool::Pool;
 use self::proxy::Proxies;
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
-use crate::os::lack::{self, Seldom};
-use crate::os::limits::OpenFiles;
+use crate::os::exhaustion::{self, OncePerMinute};
+use crate::os::open_files::OpenFiles;
 use crate::os::{clock, task};
 use crate::tls::Tls;
 use lictor_base::cause::cause;
@@ -65,8 +65,8 @@ struct Shared {
     sessions: Pool<Arc<ClientConfig>>,
     connections: Pool<Connection>,
     expiry: Once,
-    docker: docker::Unfinished,
-    told: Seldom,
+    docker: docker::UnfinishedPrograms,
+    log_limit: OncePerMinute,
 }
 
 impl Prober {
@@ -80,8 +80,8 @@ impl Prober {
             sessions: Pool::new(pool::CAPACITY_MAX),
             connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
             expiry: Once::new(),
-            docker: docker::Unfinished::default(),
-            told: Seldom::new(),
+            docker: docker::UnfinishedPrograms::default(),
+            log_limit: OncePerMinute::new(),
         }))
     }
 
@@ -90,13 +90,13 @@ impl Prober {
     pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
         let (stop, stopped) = oneshot::channel();
         lock(&self.0.running).insert(run, stop);
-        let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
+        let mut guard = RunGuard { shared: Arc::clone(&self.0), run, done: Some(done) };
         task::spawn(async move {
-            let outcome = under_way.shared.run(probe, None, stopped).await;
-            if lock(&under_way.shared.running).len() > 1 {
+            let outcome = guard.shared.run(probe, None, stopped).await;
+            if lock(&guard.shared.running).len() > 1 {
                 tokio::time::sleep(clock::now().until_tick(OUTCOME_TICK)).await;
             }
-            under_way.pass_on(outcome);
+            guard.report(outcome);
         });
     }
 
@@ -118,19 +118,19 @@ impl Prober {
 }
 
 /// A run whose outcome is awaited.
-struct UnderWay<F: FnOnce(Run, Outcome)> {
+struct RunGuard<F: FnOnce(Run, Outcome)> {
     shared: Arc<Shared>,
     run: Run,
     /// `None` once the outcome was passed on.
     done: Option<F>,
 }
 
-impl<F: FnOnce(Run, Outcome)> UnderWay<F> {
-    fn pass_on(&mut self, outcome: Outcome) {
+impl<F: FnOnce(Run, Outcome)> RunGuard<F> {
+    fn report(&mut self, outcome: Outcome) {
         let Some(done) = self.done.take() else { return };
         lock(&self.shared.running).remove(&self.run);
         if let Outcome::Lacking(what) = &outcome
-            && self.shared.told.lets()
+            && self.shared.log_limit.lets()
         {
             tracing::warn!("checks keep their status and are tried again: {what}");
         }
@@ -138,11 +138,11 @@ impl<F: FnOnce(Run, Outcome)> UnderWay<F> {
     }
 }
 
-impl<F: FnOnce(Run, Outcome)> Drop for UnderWay<F> {
+impl<F: FnOnce(Run, Outcome)> Drop for RunGuard<F> {
     fn drop(&mut self) {
         // A run can panic: tokio does when the system refuses the first thread for a lookup.
         if std::thread::panicking() {
-            self.pass_on(Outcome::Lacking("the run broke off; the message of the panic says why".to_owned()));
+            self.report(Outcome::Lacking("the run broke off; the message of the panic says why".to_owned()));
         }
     }
 }
@@ -210,41 +210,42 @@ impl Execution<'_> {
                 Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.programs)).await
             }
             Probe::Tcp { address, tls, timeout } => {
-                let late = timed_out(&format!("dial tcp {address}"), timeout);
-                within(timeout, late, stopped, self.ask_tcp(&address, tls, timeout)).await
+                let on_timeout = timed_out(&format!("dial tcp {address}"), timeout);
+                within(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
             }
             Probe::Ping { host, timeout } => {
                 within(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }
             Probe::Grpc { address, service, tls, timeout } => {
-                let late = timed_out(&format!("gRPC check {address}"), timeout);
-                within(timeout, late, stopped, self.ask_grpc(&address, &service, tls.as_ref(), timeout / 2)).await
+                let on_timeout = timed_out(&format!("gRPC check {address}"), timeout);
+                within(timeout, on_timeout, stopped, self.check_grpc(&address, &service, tls.as_ref(), timeout / 2))
+                    .await
             }
             Probe::Docker { container, args, timeout, output_max } => {
-                let late = Outcome::TimedOut { output: Captured::default() };
+                let on_timeout = Outcome::TimedOut { output: Captured::default() };
                 within(
                     timeout,
-                    late,
+                    on_timeout,
                     stopped,
                     docker::run(&self.shared.docker, &docker::host(), &container, &args, output_max),
                 )
                 .await
             }
             Probe::H2ping { address, tls, timeout } => {
-                let late = timed_out("HTTP2 ping failed", timeout);
-                within(timeout, late, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
+                let on_timeout = timed_out("HTTP2 ping failed", timeout);
+                within(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
             }
             // It needs no socket of its own: `World` looks into the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
             Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
-                within(timeout, Outcome::Connected, stopped, self.ask_udp(&address, timeout / 2)).await
+                within(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
             }
             Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
                 let what = http::name(&method, &url);
                 let until = clock::now() + timeout;
-                let ask = Ask {
+                let check = HttpProbe {
                     url,
                     method,
                     headers,
@@ -255,16 +256,16 @@ impl Execution<'_> {
                     until,
                     pattern: self.pattern.as_ref(),
                 };
-                within(timeout, timed_out(&what, timeout), stopped, self.ask_http(ask, timeout / 2)).await
+                within(timeout, timed_out(&what, timeout), stopped, self.check_http(check, timeout / 2)).await
             }
         }
     }
 
-    async fn ask_udp(&self, address: &str, limit: Duration) -> Outcome {
+    async fn check_udp(&self, address: &str, limit: Duration) -> Outcome {
         let connect = async {
             // Unlike the service, the name server must not be silent.
-            let late = |_| io::Error::other("the look-up of the host timed out");
-            let peers = timeout(limit * 3 / 2, lookup_address(address, limit)).await.map_err(late)??;
+            let on_timeout = |_| io::Error::other("the look-up of the host timed out");
+            let peers = timeout(limit * 3 / 2, lookup_address(address, limit)).await.map_err(on_timeout)??;
             let peer = *peers.first().ok_or_else(|| io::Error::other("no address found for the host"))?;
             let socket = tokio::net::UdpSocket::from_std(dial::udp(peer)?)?;
             Ok((socket.local_addr()?, peer, socket))
@@ -273,40 +274,40 @@ impl Execution<'_> {
             Ok(connected) => connected,
             Err(error) => return failed(&format!("dial udp {address}"), ": connect", &error as &io::Error),
         };
-        let ask = async {
+        let check = async {
             socket.send(&[]).await?;
             socket.recv(&mut [0]).await
         };
         let refused = |error| failed(&format!("read udp {local}->{peer}"), ": read", &error as &io::Error);
-        ask.await.map_or_else(refused, |_| Outcome::Connected)
+        check.await.map_or_else(refused, |_| Outcome::Connected)
     }
 }
 
 /// The outcome of a probe that failed before there was an answer, in Go's words. Only the innermost cause is shown.
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
-    if let Some(refusal) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
-        return Outcome::Forbidden(refusal.to_string());
+    if let Some(os_error) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
+        return Outcome::Forbidden(os_error.to_string());
     }
-    if let Some(lack) = lack::of(error) {
+    if let Some(lack) = exhaustion::of(error) {
         return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
     }
     if let Some(error) = lictor_pki::tls_error(error) {
         return Outcome::Failed(format!("{what}: {}", lictor_pki::describe(error)));
     }
-    Outcome::Failed(match refusal(error) {
+    Outcome::Failed(match os_error(error) {
         Some(refused) => format!("{what}{call}: {}", cause(refused)),
-        None => format!("{what}: {}", bottom(error)),
+        None => format!("{what}: {}", root_cause(error)),
     })
 }
 
-fn bottom<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
-    error.source().map_or(error, bottom)
+fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    error.source().map_or(error, root_cause)
 }
 
 /// The system's error, if the system reported it.
-fn refusal<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
-    bottom(error).downcast_ref().filter(|error: &&io::Error| error.raw_os_error().is_some())
+fn os_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+    root_cause(error).downcast_ref().filter(|error: &&io::Error| error.raw_os_error().is_some())
 }
 
 fn timed_out(what: &str, limit: Duration) -> Outcome {
@@ -316,15 +317,15 @@ fn timed_out(what: &str, limit: Duration) -> Outcome {
 /// The outcome of `ask`, or `late` when it takes too long.
 fn within(
     limit: Duration,
-    late: Outcome,
+    on_timeout: Outcome,
     stopped: oneshot::Receiver<()>,
-    ask: impl Future<Output = Outcome>,
+    check: impl Future<Output = Outcome>,
 ) -> impl Future<Output = Outcome> {
     // Otherwise every run would allocate and copy room for the largest kind of probe, twice.
-    let ask = Box::pin(ask);
+    let check = Box::pin(check);
     async move {
         tokio::select! {
-            outcome = timeout(limit, ask) => outcome.unwrap_or(late),
+            outcome = timeout(limit, check) => outcome.unwrap_or(on_timeout),
             Ok(()) = stopped => Outcome::Stopped,
         }
     }

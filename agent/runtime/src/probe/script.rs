@@ -2,7 +2,7 @@
 //! on. One that times out is killed with its whole group.
 
 use super::failed;
-use crate::os::limits::{OpenFiles, Refusal};
+use crate::os::open_files::{ExecErrorPipe, OpenFiles};
 use crate::os::process::Group;
 use lictor_local::checks::{Captured, Outcome, Tail};
 use std::process::Stdio;
@@ -25,21 +25,21 @@ pub(super) async fn run(
 ) -> Outcome {
     let Some((program, rest)) = args.split_first() else { return Outcome::Failed("no program is named".to_owned()) };
     let not_started = |error: std::io::Error| failed(&format!("fork/exec {program}"), "", &error);
-    let (child, group, output, refusal) = match spawn(program, rest, files) {
+    let (child, group, output, error_pipe) = match spawn(program, rest, files) {
         Ok(started) => started,
         Err(error) => return not_started(error),
     };
-    let outcome = attend(child, group, output, limit, output_max, stopped).await;
+    let outcome = supervise(child, group, output, limit, output_max, stopped).await;
     let exited = matches!(outcome, Outcome::Exited { .. });
-    refusal.filter(|_| exited).and_then(Refusal::read).map_or(outcome, not_started)
+    error_pipe.filter(|_| exited).and_then(ExecErrorPipe::read).map_or(outcome, not_started)
 }
 
-type Started = (tokio::process::Child, Group, pipe::Receiver, Option<Refusal>);
+type Started = (tokio::process::Child, Group, pipe::Receiver, Option<ExecErrorPipe>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
 fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
-    let (command, refusal) = match files {
-        Some(files) => files.start(program, args).map(|(command, refusal)| (command, Some(refusal)))?,
+    let (command, error_pipe) = match files {
+        Some(files) => files.start(program, args).map(|(command, error_pipe)| (command, Some(error_pipe)))?,
         None => {
             let mut command = std::process::Command::new(program);
             command.args(args).stdin(Stdio::null());
@@ -50,7 +50,7 @@ fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::R
     let reader = pipe::Receiver::from_owned_fd(reader.into())?;
     let mut command = tokio::process::Command::from(command);
     let (child, group) = Group::spawn(command.stdout(writer.try_clone()?).stderr(writer))?;
-    Ok((child, group, reader, refusal))
+    Ok((child, group, reader, error_pipe))
 }
 
 /// How a program ended.
@@ -60,7 +60,7 @@ enum End {
     Stopped,
 }
 
-async fn attend(
+async fn supervise(
     mut child: tokio::process::Child,
     group: Group,
     mut output: pipe::Receiver,

@@ -4,8 +4,8 @@ pub(crate) mod reloader;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::handle::mailbox::Lane;
-use crate::limits::connections::Connections;
-use crate::os::{clock, manager};
+use crate::limits::connections::ConnectionLimiter;
+use crate::os::{clock, service_manager};
 use crate::rpc::claims;
 use crate::serve::dns::{self, Staleness};
 use crate::serve::grpc;
@@ -29,10 +29,10 @@ use std::time::{Duration, SystemTime};
 /// Maximum time for the agent's thread to take the settings.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often files are compared under `auto_reload_config`.
-pub const LOOK: Duration = Duration::from_secs(1);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sources of an agent's configuration.
-pub trait Configured: Send {
+pub trait ConfigSource: Send {
     /// Reads the configuration again, and says what of it is new.
     ///
     /// # Errors
@@ -75,16 +75,16 @@ pub trait Configured: Send {
 }
 
 /// The parts of a running agent that take new settings without the agent's thread.
-pub struct Live {
+pub struct Reloadable {
     pub dispatcher: Arc<Dispatcher>,
     pub dns: Arc<ArcSwap<lictor_dns::Settings>>,
     pub staleness: Arc<ArcSwap<Staleness>>,
-    pub connections: Arc<Connections>,
+    pub connections: Arc<ConnectionLimiter>,
     pub tls: Arc<Tls>,
     pub log_level: SetLevel,
 }
 
-impl Live {
+impl Reloadable {
     /// # Errors
     /// When a domain for DNS is not valid.
     pub(crate) fn with_options(
@@ -100,15 +100,15 @@ impl Live {
             dispatcher: Arc::clone(dispatcher),
             dns: Arc::new(ArcSwap::from_pointee(dns_settings(config, options)?)),
             staleness: Arc::new(ArcSwap::from_pointee(Staleness::of(&config.dns_config))),
-            connections: Arc::new(Connections::new(config.limits.http_max_conns_per_client)),
+            connections: Arc::new(ConnectionLimiter::new(config.limits.http_max_conns_per_client)),
             tls,
             log_level,
         })
     }
 
     /// Reads and applies the configuration.
-    pub async fn reload(&self, sources: &mut dyn Configured) -> Reloaded {
-        manager::reloading();
+    pub async fn reload(&self, sources: &mut dyn ConfigSource) -> Reloaded {
+        service_manager::reloading();
         // Files are read on this thread, and clients of watches end on it.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
             Ok((config, reloaded)) => match self.apply(&config, &sources.options(&config)).await {
@@ -121,7 +121,7 @@ impl Live {
             },
             Err(refused) => refused,
         };
-        manager::reloaded();
+        service_manager::reloaded();
         let refused = reloaded.refused.first().map(|problem| Condition::new(ConditionKind::ConfigRefused, problem));
         self.dispatcher.state.conditions().set(Source::Reload, refused, clock::now());
         for problem in &reloaded.refused {

@@ -1,6 +1,6 @@
 //! Notices changes of the configuration files, and of the certificate files that they name.
 
-use super::{Configured, Live, fingerprint};
+use super::{ConfigSource, Reloadable, fingerprint};
 use crate::os::clock;
 use crate::serve::http::local::LocalApi;
 use crate::tls::files_below;
@@ -20,7 +20,7 @@ type Digests = BTreeMap<String, u64>;
 
 /// The sources of the configuration, and the state of their files.
 pub(crate) struct Reloader {
-    sources: Box<dyn Configured>,
+    sources: Box<dyn ConfigSource>,
     paths: Vec<PathBuf>,
     /// These three are as of the last reload, successful or not.
     files: Vec<(PathBuf, Option<SystemTime>, u64)>,
@@ -31,7 +31,7 @@ pub(crate) struct Reloader {
 }
 
 impl Reloader {
-    pub(crate) fn new(config: &Resolved, sources: Box<dyn Configured>) -> Self {
+    pub(crate) fn new(config: &Resolved, sources: Box<dyn ConfigSource>) -> Self {
         let paths = config.config_paths.clone();
         let digests = digests(&config.tls);
         Self {
@@ -52,7 +52,7 @@ impl Reloader {
             || self.retry_at.is_some_and(|at| at <= clock::now())
     }
 
-    pub(crate) async fn reload(&mut self, live: &Live) -> Reloaded {
+    pub(crate) async fn reload(&mut self, live: &Reloadable) -> Reloaded {
         let reloaded = live.reload(self).await;
         // A failed reload applies nothing.
         if !reloaded.applied.is_empty() {
@@ -63,7 +63,7 @@ impl Reloader {
     }
 }
 
-impl Configured for Reloader {
+impl ConfigSource for Reloader {
     /// Also reports the settings whose files have new content.
     fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded> {
         self.files = fingerprint(&self.paths);

@@ -5,8 +5,8 @@
 //! goes away: none of them blocks, and the server limits their number.
 
 use super::client::Client;
-use super::lines::Class;
-use crate::body::{Frames, frame};
+use super::pool::Class;
+use crate::body::{FrameReader, frame};
 use crate::os::task;
 use bytes::Bytes;
 use lictor_api::port::MESSAGE_MAX;
@@ -24,28 +24,34 @@ pub(crate) const CALLS_MAX: usize = 32;
 
 /// The calls that wait for the next batch to each server.
 #[derive(Debug, Default)]
-pub(super) struct Batches(Mutex<HashMap<SocketAddr, Vec<Pending>>>);
+pub(super) struct PendingBatches(Mutex<HashMap<SocketAddr, Vec<PendingCall>>>);
 
 #[derive(Debug)]
-struct Pending {
+struct PendingCall {
     request: Bytes,
     timeout: Duration,
     response: oneshot::Sender<Result<Bytes, Failed>>,
 }
 
-impl Batches {
-    fn lock(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<Pending>>> {
+impl PendingBatches {
+    fn lock(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<PendingCall>>> {
         lock(&self.0)
     }
 }
 
 impl Client {
     /// As [`Client::call`] for a call that does not block. While others are in progress, it joins a batch.
-    pub(crate) async fn call_soon(self: &Arc<Self>, to: SocketAddr, forwarded: &Forwarded) -> Result<Answered, Failed> {
-        let line = self.lines.line(to, Class::Short);
-        let has_batches = line.get().is_some_and(|link| link.as_ref().is_ok_and(|link| link.paths.serve(CALLS)));
+    pub(crate) async fn call_batched(
+        self: &Arc<Self>,
+        to: SocketAddr,
+        forwarded: &Forwarded,
+    ) -> Result<Answered, Failed> {
+        let pooled = self.pool.get(to, Class::Short);
+        let has_batches = pooled
+            .get()
+            .is_some_and(|connection| connection.as_ref().is_ok_and(|connection| connection.paths.serve(CALLS)));
         // The list of connections and this call hold two references.
-        let is_busy = Arc::strong_count(&line) > 2;
+        let is_busy = Arc::strong_count(&pooled) > 2;
         if has_batches
             && is_busy
             && forwarded.call.body.len() < MESSAGE_MAX
@@ -58,7 +64,7 @@ impl Client {
                 result => return result,
             }
         }
-        drop(line);
+        drop(pooled);
         // Boxed, as most calls of a busy agent do not need it.
         Box::pin(self.call(to, forwarded, false)).await
     }
@@ -68,7 +74,7 @@ impl Client {
         let is_first = {
             let mut batches = self.batches.lock();
             let queue = batches.entry(to).or_default();
-            queue.push(Pending { request, timeout, response });
+            queue.push(PendingCall { request, timeout, response });
             queue.len() == 1
         };
         if is_first {
@@ -89,13 +95,13 @@ impl Client {
     }
 
     /// A call that gets no response here counts as lost.
-    async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<Pending>) {
+    async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<PendingCall>) {
         let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
         let body = Bytes::from(batch.iter().map(|call| frame(&call.request)).collect::<Vec<_>>().concat());
         let mut callers: Vec<_> = batch.into_iter().map(|call| Some(call.response)).collect();
         let waiting = &mut callers;
         let receive = |response| async move {
-            let mut frames = Frames::new(response, CALL_MAX);
+            let mut frames = FrameReader::new(response, CALL_MAX);
             while let Some(frame) = frames.next().await.or(Err(Failed::Lost))? {
                 let caller = frame.first().and_then(|position| waiting.get_mut(usize::from(*position))?.take());
                 let _ = caller.ok_or(Failed::Lost)?.send(Ok(frame.slice(1..)));

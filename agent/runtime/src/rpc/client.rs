@@ -1,12 +1,12 @@
 //! Requests of an agent to servers: calls on shared connections (`lines.rs`), and two long-lived streams of messages to
 //! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
 
-use super::batch::Batches;
-use super::lines::{CALLS_MAX, Class, Lines, Link};
+use super::batch::PendingBatches;
+use super::pool::{CALLS_MAX, Class, ConnectionPool, ServerConnection};
 use super::revocable::RevocableStream;
-use crate::body::pieces::Pieces;
+use crate::body::channel::ChannelBody;
 use crate::body::slices::SLICE_MAX;
-use crate::body::{Frames, frame, read_into, whole};
+use crate::body::{FrameReader, frame, read_into, whole};
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::limits::budget::Budget;
@@ -49,11 +49,11 @@ use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
 /// Maximum size of the answer to the first request on a connection, in bytes.
-const EARLY_MAX: usize = 64 << 10;
+const FIRST_RESPONSE_MAX: usize = 64 << 10;
 /// Maximum size of a server's reason to refuse a request, in bytes.
 const REASON_MAX: usize = 4096;
 /// Maximum time for servers to make a certificate or settings for an agent, which they may have to write down first.
-const GIVING_TIMEOUT: Duration = Duration::from_secs(10);
+const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time for a connection attempt; after it the server counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often the connection of a waiting call is probed, to notice a silent loss.
@@ -75,10 +75,10 @@ pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
 
 /// A consensus peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
-type Way = (EngineId, bool);
+type StreamKey = (EngineId, bool);
 
 /// A request by its path. It is encoded when the server turns out to have that path.
-pub(super) type Asked<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
+pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 
 /// Queue of messages to one peer.
 #[derive(Debug)]
@@ -86,17 +86,17 @@ struct Stream {
     /// Distinguishes this stream from earlier and later ones to the same peer.
     number: u64,
     address: SocketAddr,
-    envelopes: mpsc::Sender<Part>,
+    envelopes: mpsc::Sender<BodyItem>,
     /// Total number of bytes that were queued, and of those that have left the queue.
     queued: usize,
-    left: Arc<AtomicUsize>,
+    dequeued: Arc<AtomicUsize>,
 }
 
 impl Stream {
     fn push(&mut self, envelope: Envelope) {
         let queued = self.queued + envelope.size();
-        let fits = queued - self.left.load(Ordering::Relaxed) <= ENVELOPES_BYTES_MAX;
-        if fits && self.envelopes.try_send(Part::Envelope(envelope)).is_ok() {
+        let fits = queued - self.dequeued.load(Ordering::Relaxed) <= ENVELOPES_BYTES_MAX;
+        if fits && self.envelopes.try_send(BodyItem::Envelope(envelope)).is_ok() {
             self.queued = queued;
         }
     }
@@ -112,11 +112,11 @@ pub struct Client {
     permit: ArcSwap<()>,
     /// A request was sent, and got no response.
     pub(crate) response_lost: Notify,
-    pub(super) lines: Lines,
-    pub(super) batches: Batches,
+    pub(super) pool: ConnectionPool,
+    pub(super) batches: PendingBatches,
     responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
-    envelopes: Mutex<HashMap<Way, Stream>>,
+    envelopes: Mutex<HashMap<StreamKey, Stream>>,
     streams: AtomicU64,
     from: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
@@ -131,8 +131,8 @@ impl Client {
             source: None,
             permit: ArcSwap::default(),
             response_lost: Notify::new(),
-            lines: Lines::default(),
-            batches: Batches::default(),
+            pool: ConnectionPool::default(),
+            batches: PendingBatches::default(),
             responses: Budget::default(),
             state: OnceLock::new(),
             envelopes: Mutex::default(),
@@ -151,7 +151,7 @@ impl Client {
 
     pub(crate) fn disconnect(&self) {
         self.permit.store(Arc::default());
-        self.lines.clear();
+        self.pool.clear();
     }
 
     pub(crate) fn cluster(&self) -> Option<Uuid> {
@@ -184,39 +184,39 @@ impl Client {
         rpc::encode(&Signature { from: self.engine().unwrap_or_default(), to })
     }
 
-    pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
+    pub(super) async fn connect(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
         self.connect_local(to, Class::Short).await
     }
 
-    pub(super) async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
+    pub(super) async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
         let mut sender = self.open(class, self.tls.connect_from(self.source, to, false)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage = self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lineage());
         if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
             hello.headers_mut().insert(rpc::LINEAGE, lineage);
         }
-        let answer = asked_early(&mut sender, hello, CONNECT_TIMEOUT).await;
-        let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
-        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)), pacer: None })
+        let response_body = first_request(&mut sender, hello, CONNECT_TIMEOUT).await;
+        let response_body = response_body.inspect_err(|_why| self.hello_failed.notify_one())?;
+        Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: None })
     }
 
     /// Connects to a server of another datacenter.
-    async fn connect_remote(&self, to: SocketAddr) -> Result<Link, Failed> {
+    async fn connect_remote(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
         let mut sender = self.open(Class::Remote, self.tls.connect_remote(self.source, to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
-        let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
-        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)), pacer: Some(Pacer::default()) })
+        let response_body = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
+        Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: Some(Pacer::default()) })
     }
 
-    async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
+    async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
         if class.is_remote() { self.connect_remote(to).await } else { self.connect_local(to, class).await }
     }
 
     /// Whether a new connection carries the greeting, but no message that fills a packet.
     pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
-        let Ok(Link { mut sender, paths, .. }) = self.connect(to).await else { return false };
+        let Ok(ServerConnection { mut sender, paths, .. }) = self.connect(to).await else { return false };
         let echo = async {
             whole(post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?.into_body(), MESSAGE_MAX)
                 .await
@@ -226,34 +226,34 @@ impl Client {
     }
 
     /// Asks for a certificate, which an agent may do before it has one.
-    pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
+    pub async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
         let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
-        asked_early(&mut sender, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT).await
+        first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await
     }
 
     /// Asks for the settings that an agent lacks.
-    pub async fn settings(&self, to: SocketAddr, asked: &AskedSettings) -> Result<String, Failed> {
-        self.settings_for(to, asked, None).await
+    pub async fn settings(&self, to: SocketAddr, message: &AskedSettings) -> Result<String, Failed> {
+        self.settings_for(to, message, None).await
     }
 
     /// As [`Client::settings`], for a machine that the servers recognize when it retries.
     pub(crate) async fn settings_for(
         &self,
         to: SocketAddr,
-        asked: &AskedSettings,
+        message: &AskedSettings,
         machine: Option<Uuid>,
     ) -> Result<String, Failed> {
-        let mut request = request("/settings", full(rpc::encode(asked)));
+        let mut request = request("/settings", full(rpc::encode(message)));
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let answer = asked_early(
+        let response_body = first_request(
             &mut self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?,
             request,
-            GIVING_TIMEOUT,
+            ENROLMENT_TIMEOUT,
         )
         .await?;
-        String::from_utf8(answer.into()).or(Err(Failed::Lost))
+        String::from_utf8(response_body.into()).or(Err(Failed::Lost))
     }
 
     /// Begins HTTP/2 on a new connection.
@@ -271,7 +271,7 @@ impl Client {
         let stream = match tokio::time::timeout(timeout, connect).await {
             Ok(Ok(Some(stream))) => stream,
             Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
-            Ok(Err(distrust)) => return Err(Failed::Refused(distrust)),
+            Ok(Err(reason)) => return Err(Failed::Refused(reason)),
         };
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
@@ -293,27 +293,27 @@ impl Client {
     }
 
     /// Sends a request and waits for the answer, at most `timeout`. Of several paths, the first that the server has is used.
-    async fn ask(
+    async fn send(
         &self,
         to: SocketAddr,
         class: Class,
-        requests: &[Asked<'_>],
+        requests: &[Candidate<'_>],
         timeout: Duration,
     ) -> Result<Bytes, Failed> {
         let receive = async |body| whole(body, CALL_MAX).await.or(Err(Failed::Lost));
         self.exchange(to, class, requests, timeout, receive).await
     }
 
-    /// As [`Client::ask`], with `receive` for the body of the response.
+    /// As [`Client::send`], with `receive` for the body of the response.
     pub(super) async fn exchange<T, F: Future<Output = Result<T, Failed>>>(
         &self,
         to: SocketAddr,
         class: Class,
-        requests: &[Asked<'_>],
+        requests: &[Candidate<'_>],
         timeout: Duration,
         receive: impl FnOnce(Incoming) -> F,
     ) -> Result<T, Failed> {
-        let note = |failed: &Failed| {
+        let record_failure = |failed: &Failed| {
             if *failed == Failed::Lost {
                 self.response_lost.notify_one();
             }
@@ -324,10 +324,10 @@ impl Client {
             }
         };
         // Held until the answer has arrived: its references count the calls on the connection.
-        let line = self.lines.line(to, class);
+        let pooled = self.pool.get(to, class);
         // Boxed, since it is rare and large.
-        let link = line.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
-        let Link { mut sender, paths: served, pacer } = link.clone().inspect_err(note)?;
+        let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
+        let ServerConnection { mut sender, paths: served, pacer } = connection.clone().inspect_err(record_failure)?;
         let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
             let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
             return Err(Failed::Refused(format!(
@@ -335,8 +335,8 @@ impl Client {
                 paths.join(" or ")
             )));
         };
-        sender.ready().await.or(Err(Failed::NotSent)).inspect_err(note)?;
-        let asked = async {
+        sender.ready().await.or(Err(Failed::NotSent)).inspect_err(record_failure)?;
+        let exchange = async {
             let body = match pacer {
                 Some(pacer) => Payload::new(pacer.pace([body(), Bytes::new()])),
                 None => full(body()),
@@ -353,7 +353,7 @@ impl Client {
             }
             receive(response.into_body()).await
         };
-        tokio::time::timeout(timeout, asked).await.unwrap_or(Err(Failed::Lost)).inspect_err(note)
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(Failed::Lost)).inspect_err(record_failure)
     }
 
     /// Reads the response to a call. A very large one first waits for memory, while flow control holds it at the server.
@@ -374,13 +374,13 @@ impl Client {
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
         let class = class_of(path);
-        let line = self.lines.line(to, class);
-        if !line.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
+        let pooled = self.pool.get(to, class);
+        if !pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
             return Ok(None);
         }
-        let requests: [Asked<'_>; 1] = [(path, &|| body.clone())];
+        let requests: [Candidate<'_>; 1] = [(path, &|| body.clone())];
         if class != Class::Remote {
-            return self.ask(to, class, &requests, timeout).await.map(Some);
+            return self.send(to, class, &requests, timeout).await.map(Some);
         }
         // The body has no timeout: the caller gives up when the server is silent.
         let body = tokio::select! {
@@ -401,10 +401,10 @@ impl Client {
 
     /// A server sends nothing while it receives an upload, and the usual probes wait behind that.
     async fn probe_separately(&self, to: SocketAddr) -> Infallible {
-        let probe: [Asked<'_>; 1] = [(wan::REQUEST, &|| rpc::encode(&wan::Request::Probe))];
+        let probe: [Candidate<'_>; 1] = [(wan::REQUEST, &|| rpc::encode(&wan::Request::Probe))];
         loop {
             tokio::time::sleep(SILENCE_MAX / 6).await;
-            if self.ask(to, Class::RemoteProbe, &probe, SILENCE_MAX).await.is_ok() {
+            if self.send(to, Class::RemoteProbe, &probe, SILENCE_MAX).await.is_ok() {
                 self.received_from(to);
             }
         }
@@ -414,43 +414,43 @@ impl Client {
     pub async fn call(&self, to: SocketAddr, forwarded: &Forwarded, blocking: bool) -> Result<Answered, Failed> {
         let class = if blocking { Class::Waiting } else { Class::Short };
         let timeout = Duration::from_millis(forwarded.budget_ms);
-        let answer = self
+        let response_body = self
             .exchange(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout, |body| {
                 self.receive(body.size_hint().lower(), body)
             })
             .await?;
-        rpc::decode_answered(&answer).or(Err(Failed::Lost))
+        rpc::decode_answered(&response_body).or(Err(Failed::Lost))
     }
 
     /// Forwards a command.
     pub async fn submit(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let timeout = Duration::from_millis(submission.budget_ms);
         let with_token = || rpc::encode(&(submission, &submission.token));
-        let requests: [Asked<'_>; 2] = [("/submit/2", &with_token), ("/submit", &|| rpc::encode(submission))];
-        let answer = self.ask(to, Class::Short, &requests, timeout).await?;
-        rpc::decode(&answer).or(Err(Failed::Lost))
+        let requests: [Candidate<'_>; 2] = [("/submit/2", &with_token), ("/submit", &|| rpc::encode(submission))];
+        let response_body = self.send(to, Class::Short, &requests, timeout).await?;
+        rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
     /// Asks who has this token.
     pub async fn identify(&self, to: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
-        let answer = self.ask(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
-        rpc::decode(&answer).or(Err(Failed::Lost))
+        let response_body = self.send(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
+        rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
     /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
     pub async fn save(
         &self,
         to: SocketAddr,
-        asked: &AskedToSave,
+        message: &AskedToSave,
         token: &str,
-    ) -> Result<Result<(Saved, Pieces), Unserved>, Failed> {
-        let Link { sender, paths, .. } = self.connect(to).await?;
+    ) -> Result<Result<(Saved, ChannelBody), Unserved>, Failed> {
+        let ServerConnection { sender, paths, .. } = self.connect(to).await?;
         let (path, body) = if paths.serve("/save/2") {
-            ("/save/2", rpc::encode(&(asked, token)))
+            ("/save/2", rpc::encode(&(message, token)))
         } else {
-            ("/save", rpc::encode(asked))
+            ("/save", rpc::encode(message))
         };
-        begin_backup(sender, path, body, Duration::from_millis(asked.budget_ms)).await
+        begin_backup(sender, path, body, Duration::from_millis(message.budget_ms)).await
     }
 
     /// As [`Client::save`], for the paths that lead to another datacenter.
@@ -462,52 +462,60 @@ impl Client {
     ///
     /// # Errors
     /// [`Failed`]; also when the part does not decode.
-    pub async fn part(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        let AskedPart { scope, known, token: _, current } = asked;
+    pub async fn part(&self, to: SocketAddr, message: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        let AskedPart { scope, known, token: _, current } = message;
         let changed = || rpc::encode(&(scope, known.unwrap_or_default()));
         let whole = || rpc::encode(scope);
-        let with_token = || rpc::encode(asked);
-        let mut requests: Vec<Asked<'_>> = Vec::with_capacity(5);
+        let with_token = || rpc::encode(message);
+        let mut requests: Vec<Candidate<'_>> = Vec::with_capacity(5);
         requests.extend(current.then_some(("/part/current", &with_token as _)));
         requests.push(("/part/3", &with_token));
         requests.extend(known.is_some().then_some(("/part/changed", &changed as _)));
         requests.extend([("/part/2", &whole as _), ("/part", &whole as _)]);
-        let answer = self.ask(to, Class::Short, &requests, timeout).await?;
-        rpc::read_part(&answer, *known)
+        let response_body = self.send(to, Class::Short, &requests, timeout).await?;
+        rpc::read_part(&response_body, *known)
     }
 
     /// Sends a bootstrap message. A lost one is made up for by the next.
     pub async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
-        self.ask(to, Class::Short, &[("/bootstrap", &|| message.encode())], CONNECT_TIMEOUT).await.map(drop)
+        self.send(to, Class::Short, &[("/bootstrap", &|| message.encode())], CONNECT_TIMEOUT).await.map(drop)
     }
 
     /// Queues a message for a peer, or drops it when the peer is slow, as a network would.
     pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
-        let way = (to, envelope.is_bulk());
+        let key = (to, envelope.is_bulk());
         let mut envelopes = lock(&self.envelopes);
         // A broken stream stays in the map during the pause before the next attempt: messages queued meanwhile are
         // lost.
-        if let Some(stream) = envelopes.get_mut(&way).filter(|stream| stream.address == address) {
+        if let Some(stream) = envelopes.get_mut(&key).filter(|stream| stream.address == address) {
             stream.push(envelope);
             return;
         }
         let number = self.streams.fetch_add(1, Ordering::Relaxed);
         let (sender, queue) = mpsc::channel(ENVELOPES_MAX);
-        let mut stream = Stream { number, address, envelopes: sender, queued: 0, left: Arc::default() };
-        let queue = Envelopes { first: Some(frame(&self.signature(to))), queue, left: Arc::clone(&stream.left) };
+        let mut stream = Stream { number, address, envelopes: sender, queued: 0, dequeued: Arc::default() };
+        let queue =
+            QueueBody { first: Some(frame(&self.signature(to))), queue, dequeued: Arc::clone(&stream.dequeued) };
         stream.push(envelope);
-        envelopes.insert(way, stream);
-        task::spawn(Arc::clone(self).carry(Arc::clone(handle), way, number, address, queue));
+        envelopes.insert(key, stream);
+        task::spawn(Arc::clone(self).run_stream(Arc::clone(handle), key, number, address, queue));
     }
 
     /// Sends messages to one peer until the stream breaks; the next message then opens a new one.
-    async fn carry(self: Arc<Self>, handle: Arc<Handle>, way: Way, number: u64, address: SocketAddr, queue: Envelopes) {
-        let peer = way.0;
+    async fn run_stream(
+        self: Arc<Self>,
+        handle: Arc<Handle>,
+        key: StreamKey,
+        number: u64,
+        address: SocketAddr,
+        queue: QueueBody,
+    ) {
+        let peer = key.0;
         let connected = self.connect(address).await;
         if let Err(Failed::Refused(reason)) = &connected {
             tracing::warn!("{address} refused the Raft connection: {reason}");
         }
-        if let Ok(Link { mut sender, .. }) = connected {
+        if let Ok(ServerConnection { mut sender, .. }) = connected {
             let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Reconnected });
             let _ = post(&mut sender, "/letters", queue.boxed_unsync()).await;
         }
@@ -516,8 +524,8 @@ impl Client {
         {
             let mut envelopes = lock(&self.envelopes);
             // A stream to another address may have replaced this one, and must stay.
-            if envelopes.get(&way).is_some_and(|stream| stream.number == number) {
-                envelopes.remove(&way);
+            if envelopes.get(&key).is_some_and(|stream| stream.number == number) {
+                envelopes.remove(&key);
             }
         }
         let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Unreachable });
@@ -536,15 +544,15 @@ impl Client {
         // Encoding a large state takes long, so it runs neither on the agent's thread nor on the runtime's.
         let encoder = tokio::task::spawn_blocking(move || {
             for chunk in store.chunks() {
-                if chunks.blocking_send(Part::Chunk(chunk.into())).is_err() {
+                if chunks.blocking_send(BodyItem::Chunk(chunk.into())).is_err() {
                     return;
                 }
             }
         });
         let sent = async {
-            let Link { mut sender, .. } = self.connect(address).await?;
+            let ServerConnection { mut sender, .. } = self.connect(address).await?;
             let head = [frame(&self.signature(to)), frame(&envelope.encode())].concat();
-            let body = Envelopes { first: Some(head.into()), queue, left: Arc::default() }.boxed_unsync();
+            let body = QueueBody { first: Some(head.into()), queue, dequeued: Arc::default() }.boxed_unsync();
             let response = post(&mut sender, "/state", body).await.or(Err(Failed::Lost))?;
             if response.status() == StatusCode::OK { Ok(()) } else { Err(Failed::Lost) }
         }
@@ -573,7 +581,7 @@ fn class_of(path: &str) -> Class {
     if wan::is_remote(path) { Class::Remote } else { Class::Short }
 }
 
-type Backup = Result<(Saved, Pieces), Unserved>;
+type Backup = Result<(Saved, ChannelBody), Unserved>;
 
 async fn begin_backup(
     mut sender: Sender,
@@ -586,22 +594,22 @@ async fn begin_backup(
         if response.status() != StatusCode::OK {
             return Err(refusal(response).await);
         }
-        let mut frames = Frames::new(response.into_body(), 4096);
+        let mut frames = FrameReader::new(response.into_body(), 4096);
         let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
         let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
-        Ok(head.map(|saved| (saved, Pieces::relayed(frames))))
+        Ok(head.map(|saved| (saved, ChannelBody::relayed(frames))))
     };
     tokio::time::timeout(timeout, begun).await.unwrap_or(Err(Failed::Lost))
 }
 
 /// The answer to the first request on a connection.
-async fn asked_early(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
-    let asked = tokio::time::timeout(timeout, sender.send_request(request)).await;
-    let Ok(Ok(response)) = asked else { return Err(Failed::NotSent) };
+async fn first_request(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
+    let result = tokio::time::timeout(timeout, sender.send_request(request)).await;
+    let Ok(Ok(response)) = result else { return Err(Failed::NotSent) };
     if response.status() != StatusCode::OK {
         return Err(refusal(response).await);
     }
-    whole(response.into_body(), EARLY_MAX).await.or(Err(Failed::Lost))
+    whole(response.into_body(), FIRST_RESPONSE_MAX).await.or(Err(Failed::Lost))
 }
 
 /// Why a server refuses a request.
@@ -633,20 +641,20 @@ fn request(path: &'static str, body: Payload) -> Request<Payload> {
 
 /// An item of a queue. Messages are encoded when they leave it, which saves work on the agent's thread and copies in
 /// the queue.
-pub(super) enum Part {
+pub(super) enum BodyItem {
     Envelope(Envelope),
     Chunk(Bytes),
 }
 
 /// A body that sends the items of a queue.
-pub(super) struct Envelopes {
+pub(super) struct QueueBody {
     pub(super) first: Option<Bytes>,
-    pub(super) queue: mpsc::Receiver<Part>,
+    pub(super) queue: mpsc::Receiver<BodyItem>,
     /// Bytes that have left the queue.
-    pub(super) left: Arc<AtomicUsize>,
+    pub(super) dequeued: Arc<AtomicUsize>,
 }
 
-impl Body for Envelopes {
+impl Body for QueueBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -659,11 +667,11 @@ impl Body for Envelopes {
         }
         self.queue.poll_recv(context).map(|part| {
             let bytes = match part? {
-                Part::Envelope(envelope) => {
-                    self.left.fetch_add(envelope.size(), Ordering::Relaxed);
+                BodyItem::Envelope(envelope) => {
+                    self.dequeued.fetch_add(envelope.size(), Ordering::Relaxed);
                     frame(&envelope.encode())
                 }
-                Part::Chunk(bytes) => bytes,
+                BodyItem::Chunk(bytes) => bytes,
             };
             Some(Ok(Frame::data(bytes)))
         })

@@ -39,12 +39,12 @@ fn seen(connections: &mut mpsc::UnboundedReceiver<()>) -> usize {
     std::iter::from_fn(|| connections.try_recv().ok()).count()
 }
 
-async fn connection(client: &Client, to: SocketAddr, class: Class) -> Result<Link, Failed> {
-    client.lines.line(to, class).get_or_init(|| client.connect(to)).await.clone()
+async fn connection(client: &Client, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
+    client.pool.get(to, class).get_or_init(|| client.connect(to)).await.clone()
 }
 
 /// Requests a connection this many times at once, before the first attempt can finish.
-async fn at_once(client: &Client, to: SocketAddr, class: Class) -> Vec<Result<Link, Failed>> {
+async fn at_once(client: &Client, to: SocketAddr, class: Class) -> Vec<Result<ServerConnection, Failed>> {
     let mut callers: Vec<_> = (0..CALLERS).map(|_| Box::pin(connection(client, to, class))).collect();
     std::future::poll_fn(|context| {
         for caller in &mut callers {
@@ -100,22 +100,22 @@ async fn whoever_gives_up_connecting_leaves_it_to_the_next_and_nothing_behind() 
     drop(first);
     assert!(at_once(&client, address, Class::Short).await.iter().all(Result::is_ok));
     assert_eq!(seen(&mut connections), 1);
-    assert_eq!(client.lines.count(), 1);
+    assert_eq!(client.pool.count(), 1);
 }
 
 #[tokio::test]
 async fn more_calls_than_one_connection_takes_get_another_which_closes_after_them() {
     let (address, mut connections) = server().await;
     let client = client();
-    let crowd: Vec<_> = (0..2 * CALLS_MAX).map(|_| client.lines.line(address, Class::Waiting)).collect();
-    for line in [&crowd[0], &crowd[CALLS_MAX]] {
-        assert!(line.get_or_init(|| client.connect(address)).await.is_ok());
+    let crowd: Vec<_> = (0..2 * CALLS_MAX).map(|_| client.pool.get(address, Class::Waiting)).collect();
+    for pooled in [&crowd[0], &crowd[CALLS_MAX]] {
+        assert!(pooled.get_or_init(|| client.connect(address)).await.is_ok());
     }
-    assert!(crowd.iter().all(|line| line.get().is_some()), "two connections for all");
-    assert_eq!((seen(&mut connections), client.lines.count()), (2, 2));
+    assert!(crowd.iter().all(|pooled| pooled.get().is_some()), "two connections for all");
+    assert_eq!((seen(&mut connections), client.pool.count()), (2, 2));
     drop(crowd);
     assert!(connection(&client, address, Class::Waiting).await.is_ok());
-    assert_eq!((seen(&mut connections), client.lines.count()), (0, 1));
+    assert_eq!((seen(&mut connections), client.pool.count()), (0, 1));
 }
 
 #[tokio::test]
@@ -123,13 +123,13 @@ async fn what_an_older_server_does_not_serve_is_not_sent() {
     // It answers the greeting with an empty body, as the first release does.
     let (address, _connections) = server().await;
     let client = client();
-    let ask = async |paths: &[&'static str]| {
-        let requests: Vec<Asked<'_>> = paths.iter().map(|path| (*path, &Bytes::new as _)).collect();
-        client.ask(address, Class::Short, &requests, CONNECT_TIMEOUT).await
+    let send = async |paths: &[&'static str]| {
+        let requests: Vec<Candidate<'_>> = paths.iter().map(|path| (*path, &Bytes::new as _)).collect();
+        client.send(address, Class::Short, &requests, CONNECT_TIMEOUT).await
     };
-    assert_eq!(ask(&["/of-a-later-release", "/submit"]).await, Ok(Bytes::new()), "the newest that it has");
+    assert_eq!(send(&["/of-a-later-release", "/submit"]).await, Ok(Bytes::new()), "the newest that it has");
     assert!(
-        matches!(ask(&["/of-a-later-release"]).await, Err(Failed::Refused(reason)) if reason.contains("upgrade it"))
+        matches!(send(&["/of-a-later-release"]).await, Err(Failed::Refused(reason)) if reason.contains("upgrade it"))
     );
 }
 
@@ -162,7 +162,7 @@ async fn batch_server() -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
 }
 
 async fn answer_batch(body: Incoming) -> Bytes {
-    let mut requests = Frames::new(body, CALL_MAX);
+    let mut requests = FrameReader::new(body, CALL_MAX);
     let mut responses = Vec::new();
     for position in 0..=u8::MAX {
         let Some(request) = requests.next().await.unwrap() else { break };
@@ -198,9 +198,9 @@ async fn a_call_in_a_batch_is_sent_again_only_if_the_batch_had_no_room_for_it() 
     let (address, mut alone) = batch_server().await;
     let client = Arc::new(client());
     connection(&client, address, Class::Short).await.unwrap();
-    let _call_in_progress = client.lines.line(address, Class::Short);
+    let _call_in_progress = client.pool.get(address, Class::Short);
     let writes = ["a", "lost", "busy", "leaderless", "b"].map(write);
-    let results = futures_util::future::join_all(writes.iter().map(|write| client.call_soon(address, write))).await;
+    let results = futures_util::future::join_all(writes.iter().map(|write| client.call_batched(address, write))).await;
     let reply = |body| Ok(Answered::Reply(Reply::json(body)));
     let leaderless = Ok(Answered::Unserved(Unserved::NoLeader));
     assert_eq!(results, [reply("a"), Err(Failed::Lost), reply("alone"), leaderless, reply("b")]);

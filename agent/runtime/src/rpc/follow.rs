@@ -2,7 +2,7 @@
 //! [`News`] back.
 
 use super::client::Client;
-use super::lines::Link;
+use super::pool::ServerConnection;
 use super::subscription::{ClientEnd, TIMEOUT};
 use lictor_api::rpc::views::{Content, Duplex, Request, Update};
 use lictor_api::rpc::{AskedToFollow, Failed, News};
@@ -27,17 +27,17 @@ impl Client {
     /// # Errors
     /// [`Failed`]; refused by servers of earlier releases.
     pub async fn follow(&self, to: SocketAddr, token: &str) -> Result<Feed, Failed> {
-        let link = self.connect(to).await?;
-        if !link.paths.serve(PATH) {
+        let connection = self.connect(to).await?;
+        if !connection.paths.serve(PATH) {
             return Err(Failed::Refused(format!("the server at {to} is of an older release: upgrade it")));
         }
-        Feed::open(link, token).await
+        Feed::open(connection, token).await
     }
 }
 
 impl Feed {
-    pub(super) async fn open(link: Link, token: &str) -> Result<Self, Failed> {
-        let mut stream = ClientEnd::open(link, PATH, token).await?;
+    pub(super) async fn open(connection: ServerConnection, token: &str) -> Result<Self, Failed> {
+        let mut stream = ClientEnd::open(connection, PATH, token).await?;
         match tokio::time::timeout(TIMEOUT, stream.read()).await {
             Ok(Ok((News::Heard { ms }, _))) => Ok(Self { stream, behind: Duration::from_millis(ms) }),
             _ => Err(Failed::Lost),

@@ -5,6 +5,6 @@ pub(crate) mod batch;
 pub(crate) mod claims;
 pub mod client;
 pub mod follow;
-mod lines;
+mod pool;
 mod revocable;
 pub(crate) mod subscription;

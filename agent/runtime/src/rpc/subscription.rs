@@ -1,10 +1,10 @@
 //! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
 //! The client's first frame is its token.
 
-use super::client::{Client, Envelopes, Part, post, refusal};
+use super::client::{BodyItem, Client, QueueBody, post, refusal};
 use super::follow::{self, Feed, FeedAdapter};
-use super::lines::{Class, Link};
-use crate::body::{Frames, frame};
+use super::pool::{Class, ServerConnection};
+use crate::body::{FrameReader, frame};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -24,28 +24,32 @@ pub(crate) const QUEUE: usize = 16;
 pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub struct ClientEnd {
-    requests: Sender<Part>,
-    responses: Frames<Incoming>,
+    requests: Sender<BodyItem>,
+    responses: FrameReader<Incoming>,
     /// Keeps the connection open.
-    _link: Link,
+    _connection: ServerConnection,
 }
 
 impl ClientEnd {
-    pub(super) async fn open(mut link: Link, path: &'static str, token: &str) -> Result<Self, Failed> {
+    pub(super) async fn open(
+        mut connection: ServerConnection,
+        path: &'static str,
+        token: &str,
+    ) -> Result<Self, Failed> {
         let (requests, queue) = mpsc::channel(QUEUE);
-        let body = Envelopes { first: Some(frame(&rpc::encode(&token))), queue, left: Arc::default() };
+        let body = QueueBody { first: Some(frame(&rpc::encode(&token))), queue, dequeued: Arc::default() };
         let accepted = async {
-            let response = post(&mut link.sender, path, body.boxed_unsync()).await.or(Err(Failed::Lost))?;
+            let response = post(&mut connection.sender, path, body.boxed_unsync()).await.or(Err(Failed::Lost))?;
             if response.status() == StatusCode::OK { Ok(response.into_body()) } else { Err(refusal(response).await) }
         };
         let body = tokio::time::timeout(TIMEOUT, accepted).await.unwrap_or(Err(Failed::Lost))?;
-        Ok(Self { requests, responses: Frames::new(body, CALL_MAX), _link: link })
+        Ok(Self { requests, responses: FrameReader::new(body, CALL_MAX), _connection: connection })
     }
 
     /// Sends messages in one chunk: HTTP/2 treats thousands of unread small frames as an attack.
     pub(super) async fn write(&self, messages: &[impl Serialize + Sync]) -> Result<(), Failed> {
         let chunk = messages.iter().flat_map(|message| frame(&rpc::encode(message))).collect();
-        self.requests.send_timeout(Part::Chunk(chunk), TIMEOUT).await.or(Err(Failed::Lost))
+        self.requests.send_timeout(BodyItem::Chunk(chunk), TIMEOUT).await.or(Err(Failed::Lost))
     }
 
     pub(super) async fn read<T: DeserializeOwned>(&mut self) -> Result<(T, Store), Failed> {
@@ -86,12 +90,12 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
 impl Client {
     /// `None` if the server's release has no subscriptions.
     pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let link = self.connect_local(server, Class::Subscription).await?;
+        let connection = self.connect_local(server, Class::Subscription).await?;
         let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
-        Ok(if let Some(path) = paths.into_iter().find(|path| link.paths.serve(path)) {
-            Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
-        } else if link.paths.serve(follow::PATH) {
-            Some(Stream::Follow(Feed::open(link, token).await?.into()))
+        Ok(if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
+            Some(Stream::Subscribe(ClientEnd::open(connection, path, token).await?))
+        } else if connection.paths.serve(follow::PATH) {
+            Some(Stream::Follow(Feed::open(connection, token).await?.into()))
         } else {
             None
         })

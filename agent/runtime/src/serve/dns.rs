@@ -4,7 +4,7 @@ pub use lictor_api::cache::lookup::Staleness;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
-use crate::telemetry::meter::Event;
+use crate::telemetry::meter::Metric;
 use arc_swap::ArcSwap;
 use lictor_api::cache::dns::{DnsLookup, DnsRows};
 use lictor_base::time::Instant;
@@ -60,12 +60,12 @@ pub fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns::Settin
 
 /// The rows behind answers.
 #[derive(Debug)]
-pub struct Rows {
+pub struct DnsSource {
     dispatcher: Arc<Dispatcher>,
     staleness: Arc<ArcSwap<Staleness>>,
 }
 
-impl Rows {
+impl DnsSource {
     pub fn new(dispatcher: Arc<Dispatcher>, staleness: Arc<ArcSwap<Staleness>>) -> Self {
         Self { dispatcher, staleness }
     }
@@ -75,7 +75,7 @@ impl Rows {
     }
 }
 
-impl Source for Rows {
+impl Source for DnsSource {
     type Held = DnsRows;
 
     fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
@@ -106,7 +106,7 @@ impl Source for Rows {
     fn is_stale(&self, rows: &DnsRows) -> bool {
         let stale = rows.fresh_version().is_none();
         if stale {
-            self.dispatcher.handle.meter.count(Event::StaleDomainQuery, 1);
+            self.dispatcher.handle.meter.count(Metric::StaleDomainQuery, 1);
         }
         stale
     }
@@ -129,7 +129,7 @@ impl Source for Rows {
 
     fn answered(&self, messages: usize, since: u64) {
         if messages > 0 {
-            self.dispatcher.handle.meter.took_each(Event::DomainQuery, messages, clock::now().since(Instant(since)));
+            self.dispatcher.handle.meter.took_each(Metric::DomainQuery, messages, clock::now().since(Instant(since)));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::gossip;
 use crate::driver::dispatch::Dispatcher;
-use crate::driver::gossip::{Answers, Pool};
+use crate::driver::gossip::{PendingResponses, Pool};
 use crate::net::sockets;
 use crate::storage::{datadir, wan_peers};
 use lictor_api::tasks::join;
@@ -56,7 +56,7 @@ impl Wan {
         self,
         tasks: &mut JoinSet<()>,
         dispatcher: &Arc<Dispatcher>,
-        answers: &Arc<Answers>,
+        answers: &Arc<PendingResponses>,
     ) -> Result<(), String> {
         let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
         let Self { tcp, udp, config, has_lost_peers } = self;

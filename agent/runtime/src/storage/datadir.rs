@@ -102,7 +102,7 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: path.to_owned() }),
             Err(TryLockError::Error(cause)) => return Err(io("lock", &lock_path)(cause)),
         }
-        let node_id = keep_node_id(&path.join("node-id"), node_id)?;
+        let node_id = load_or_create_node_id(&path.join("node-id"), node_id)?;
         let starts_path = path.join(STARTS);
         let stored = read(&starts_path)?.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or_default();
         // At least the wall clock: after its directory was emptied, a node must still override its own past.
@@ -161,7 +161,7 @@ fn create_directory(path: &Path) -> io::Result<()> {
     })
 }
 
-fn keep_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> {
+fn load_or_create_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> {
     let log = path.with_file_name(LOG_STORE);
     if let Some(text) = read(path)?.filter(|text| !(text.trim().is_empty() && has_content(&log))) {
         let Ok(kept) = text.trim().parse() else {

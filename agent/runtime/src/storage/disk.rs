@@ -6,7 +6,7 @@
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::os::clock;
-use crate::telemetry::meter::Event as Figure;
+use crate::telemetry::meter::Metric;
 use lictor_base::time::Instant;
 use lictor_consensus::Write;
 use lictor_consensus::store::{States, Storage, WriteError};
@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::Duration;
 
 /// Pause between two attempts to write to a full disk.
-const FULL_PAUSE: Duration = Duration::from_secs(1);
+const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum number of further batches in one transaction.
 const BATCHES_MAX: usize = 256;
 
@@ -59,26 +59,26 @@ impl Disk {
         loop {
             let first = if busy { jobs.try_recv() } else { jobs.recv().map_err(|_gone| TryRecvError::Disconnected) };
             match first {
-                Ok(first) => self.carry_out(first, jobs)?,
+                Ok(first) => self.write_batch(first, jobs)?,
                 Err(TryRecvError::Empty) => {}
                 Err(TryRecvError::Disconnected) => return Ok(()),
             }
-            busy = self.go_on()?;
+            busy = self.maintain()?;
         }
     }
 
     /// Does one step of preallocation and compaction, which no write waits for. When the disk is full it stops until
     /// the next write succeeds.
-    fn go_on(&mut self) -> Result<bool, String> {
+    fn maintain(&mut self) -> Result<bool, String> {
         match self.storage.as_mut().map(|storage| storage.go_on()) {
             Some(Ok(true)) => {
                 self.compacting.get_or_insert_with(clock::now);
                 Ok(true)
             }
             Some(Ok(false)) => {
-                if let Some(begun) = self.compacting.take() {
-                    let took = clock::now().since(begun);
-                    self.handle.meter.took(Figure::Compaction, took);
+                if let Some(start) = self.compacting.take() {
+                    let took = clock::now().since(start);
+                    self.handle.meter.took(Metric::Compaction, took);
                     tracing::info!("compacted the log in {took:.1?}");
                 }
                 Ok(false)
@@ -94,7 +94,7 @@ impl Disk {
     }
 
     /// Writes all queued batches as one.
-    fn carry_out(&mut self, first: Job, jobs: &Receiver<Job>) -> Result<(), String> {
+    fn write_batch(&mut self, first: Job, jobs: &Receiver<Job>) -> Result<(), String> {
         let mut batch = vec![first];
         batch.extend(jobs.try_iter().take(BATCHES_MAX));
         let sync = batch.iter().any(|job| job.sync);
@@ -116,12 +116,12 @@ impl Disk {
                     Err(problem) => tracing::error!("the log store cannot be opened again yet: {problem}"),
                 }
             }
-            let begun = clock::now();
+            let start = clock::now();
             match self.storage.as_mut().map(|storage| storage.write(writes, states, sync)) {
                 Some(Ok(())) => {
                     let leading = self.handle.view.load().leading;
-                    let figure = if leading { Figure::DispatchLog } else { Figure::StoreLogs };
-                    self.handle.meter.took(figure, clock::now().since(begun));
+                    let metric = if leading { Metric::DispatchLog } else { Metric::StoreLogs };
+                    self.handle.meter.took(metric, clock::now().since(start));
                     return Ok(());
                 }
                 Some(Err(error @ WriteError::Full(_))) => tracing::error!("{error}"),
@@ -130,7 +130,7 @@ impl Disk {
             }
             self.storage = None;
             let _ = self.handle.mailbox.push(Lane::Disk, Event::StoreFull { batch: first });
-            std::thread::park_timeout(FULL_PAUSE);
+            std::thread::park_timeout(FULL_DISK_BACKOFF);
         }
     }
 }

@@ -12,7 +12,7 @@ const FILE: &str = "duplicate";
     "this data directory is a copy of that of the server at {holder}, and its log is outdated: empty it to add a new \
      server, or remove {marker} if this is the only directory with that node id"
 )]
-pub(crate) struct Duplicate {
+pub(crate) struct DuplicateError {
     holder: String,
     marker: PathBuf,
 }
@@ -21,7 +21,7 @@ pub(crate) fn mark(dir: &Path, holder: SocketAddr) -> io::Result<()> {
     replace(&dir.join(FILE), holder.to_string().as_bytes())
 }
 
-pub(crate) fn check(dir: &Path) -> Result<(), Duplicate> {
+pub(crate) fn check(dir: &Path) -> Result<(), DuplicateError> {
     let marker = dir.join(FILE);
-    fs::read_to_string(&marker).map_or(Ok(()), |holder| Err(Duplicate { holder, marker }))
+    fs::read_to_string(&marker).map_or(Ok(()), |holder| Err(DuplicateError { holder, marker }))
 }

@@ -3,7 +3,6 @@
 pub mod datadir;
 pub mod disk;
 pub(crate) mod duplicate;
-pub mod files;
 pub(crate) mod hold;
 pub mod keyring;
 pub(crate) mod log_store;
@@ -12,3 +11,4 @@ pub mod records;
 pub(crate) mod takeover;
 pub mod tokens;
 pub(crate) mod wan_peers;
+pub mod writer;

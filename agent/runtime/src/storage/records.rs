@@ -27,7 +27,7 @@ const CACHE_BYTES: usize = 256 << 10;
 
 /// The file cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
+pub enum RecordsError {
     #[error(transparent)]
     Open(OpenError),
     #[error(
@@ -38,7 +38,7 @@ pub enum Unreadable {
 }
 
 /// Every record in the file, by name.
-pub(crate) type Found = Vec<(String, Vec<u8>)>;
+pub(crate) type StoredRecords = Vec<(String, Vec<u8>)>;
 
 /// The open file of records.
 pub struct Records {
@@ -46,7 +46,7 @@ pub struct Records {
     /// Closed after a full disk, until the next batch.
     open: Option<(Database, Witness)>,
     /// Why nothing is written any more, after a failure.
-    given_up: Option<String>,
+    failure: Option<String>,
     /// No batch had ever been written when the file was opened.
     unwritten: bool,
     commits: u64,
@@ -54,7 +54,7 @@ pub struct Records {
 
 impl Records {
     /// Opens the file, or creates it, and reads all records.
-    pub fn open(path: PathBuf) -> Result<(Self, Found), Unreadable> {
+    pub fn open(path: PathBuf) -> Result<(Self, StoredRecords), RecordsError> {
         let copied = read_copy(&path);
         if path.exists() && !has_content(&path) && copied != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
@@ -72,7 +72,7 @@ impl Records {
                 path.display()
             );
         }
-        let records = Self { path, open: Some(open), given_up: None, unwritten: all.is_none(), commits };
+        let records = Self { path, open: Some(open), failure: None, unwritten: all.is_none(), commits };
         Ok((records, all.unwrap_or_default()))
     }
 
@@ -85,7 +85,7 @@ impl Records {
     /// # Errors
     /// The cause and the remedy, for the waiting clients.
     pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w Write>) -> Result<(), String> {
-        if let Some(why) = &self.given_up {
+        if let Some(why) = &self.failure {
             return Err(why.clone());
         }
         let (database, witness) = match self.open.take() {
@@ -104,33 +104,33 @@ impl Records {
                 let what = failure
                     .map_or_else(|| refused.to_string(), |seen| format!("{} failed: {}", seen.call(), seen.cause()));
                 let why = format!("{}: {what}; check the disk, then restart the agent", self.path.display());
-                Err(self.given_up.insert(why).clone())
+                Err(self.failure.insert(why).clone())
             }
         }
     }
 }
 
-fn create(path: &Path) -> Result<(), Unreadable> {
+fn create(path: &Path) -> Result<(), RecordsError> {
     // If this fails, so does the database, which reports why.
     let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
-    datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES)).map_err(Unreadable::Open)
+    datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES)).map_err(RecordsError::Open)
 }
 
-fn open(path: &Path) -> Result<(Database, Witness), Unreadable> {
+fn open(path: &Path) -> Result<(Database, Witness), RecordsError> {
     let opened = FileBackend::open(path).and_then(|file| open_database(file, path, CACHE_BYTES));
     opened.map_err(|error| match error {
         OpenError::Damaged { what, .. } => damaged(path, what),
         OpenError::Foreign { .. } => damaged(path, "it is not a database".to_owned()),
-        error => Unreadable::Open(error),
+        error => RecordsError::Open(error),
     })
 }
 
-fn damaged(path: &Path, what: String) -> Unreadable {
-    Unreadable::Damaged { path: path.to_owned(), what }
+fn damaged(path: &Path, what: String) -> RecordsError {
+    RecordsError::Damaged { path: path.to_owned(), what }
 }
 
 /// `None` if nothing was ever stored.
-fn read_all(database: &Database) -> Result<Option<Found>, redb::Error> {
+fn read_all(database: &Database) -> Result<Option<StoredRecords>, redb::Error> {
     let table = match database.begin_read()?.open_table(RECORDS) {
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
         table => table?,

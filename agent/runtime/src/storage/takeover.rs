@@ -1,6 +1,6 @@
 //! Takes over the data directory of a Consul agent. Consul's files stay as they are, for a rollback.
 
-use super::records::{Found, Records};
+use super::records::{Records, StoredRecords};
 use lictor_base::cause::cause;
 use lictor_local::Write;
 use lictor_migrate::data_dir::Folder;
@@ -29,9 +29,9 @@ pub(crate) enum TakeoverError {
 
 /// Stores Consul's services and checks, unless records were ever written here, and returns them. The one transaction
 /// that stores them is therefore also what prevents a second takeover.
-pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<Found, TakeoverError> {
+pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<StoredRecords, TakeoverError> {
     if !records.is_unwritten() {
-        return Ok(Found::new());
+        return Ok(StoredRecords::new());
     }
     let mut writes = Vec::new();
     let mut counts = [0; Folder::ALL.len()];
@@ -50,7 +50,7 @@ pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<Fo
         }
     }
     if writes.is_empty() {
-        return Ok(Found::new());
+        return Ok(StoredRecords::new());
     }
     records.write(writes.iter()).map_err(TakeoverError::Write)?;
     let [services, checks, _states] = counts;

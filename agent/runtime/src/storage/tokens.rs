@@ -14,12 +14,12 @@ const FILE: &str = "acl-tokens.json";
 
 /// Where tokens are kept, and those that are.
 #[derive(Debug)]
-pub struct Kept {
+pub struct TokenFile {
     path: PathBuf,
     tokens: BTreeMap<String, String>,
 }
 
-impl Kept {
+impl TokenFile {
     /// Reads the tokens in this data directory.
     ///
     /// # Errors
@@ -47,8 +47,8 @@ impl Kept {
     /// Puts the kept tokens in place of those of the configuration.
     pub fn apply(&self, tokens: &mut AgentTokens) {
         for (which, name) in AgentToken::ALL {
-            if let Some(kept) = self.tokens.get(name) {
-                *which.of(tokens) = Secret::from(kept.clone());
+            if let Some(stored) = self.tokens.get(name) {
+                *which.of(tokens) = Secret::from(stored.clone());
             }
         }
     }
@@ -81,18 +81,18 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("lictor-tokens-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("a folder for tests");
         let secret = |text: &str| Secret::from(text.to_owned());
-        let mut kept = Kept::open(&dir).expect("none yet");
-        kept.keep(AgentToken::Default, &secret("a")).expect("written");
-        kept.keep(AgentToken::Dns, &secret("b")).expect("written");
-        kept.keep(AgentToken::Dns, &secret("")).expect("written");
+        let mut stored = TokenFile::open(&dir).expect("none yet");
+        stored.keep(AgentToken::Default, &secret("a")).expect("written");
+        stored.keep(AgentToken::Dns, &secret("b")).expect("written");
+        stored.keep(AgentToken::Dns, &secret("")).expect("written");
         let path = dir.join(FILE);
         assert_eq!(std::fs::read_to_string(&path).expect("there"), r#"{"default":"a"}"#);
         assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
         let mut tokens = AgentTokens { default: secret("old"), agent: secret("own"), ..AgentTokens::default() };
-        Kept::open(&dir).expect("readable").apply(&mut tokens);
+        TokenFile::open(&dir).expect("readable").apply(&mut tokens);
         assert_eq!((tokens.default.reveal(), tokens.agent.reveal()), ("a", "own"));
         std::fs::write(&path, "{\"default\": \"tell-nobody\" \"agent\"}").expect("written");
-        let refused = Kept::open(&dir).map(drop).expect_err("damaged");
+        let refused = TokenFile::open(&dir).map(drop).expect_err("damaged");
         assert!(refused.contains("acl-tokens.json: line 1 ") && !refused.contains("tell-nobody"), "{refused}");
         std::fs::remove_dir_all(&dir).expect("cleaned");
     }

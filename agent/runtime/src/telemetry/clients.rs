@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 /// Maximum number of clients that are counted in one interval. Further ones are left out.
 const COUNTED_MAX: usize = 4096;
 /// Maximum number of clients that are shown.
-const SHOWN_MAX: usize = 10;
+const REPORTED_MAX: usize = 10;
 
 /// Questions by client.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl Clients {
         let mut counts = self.counts();
         let mut asked: Vec<(IpAddr, u64)> = counts.current.drain().collect();
         asked.sort_by_key(|&(client, count)| (u64::MAX - count, client));
-        asked.truncate(SHOWN_MAX);
+        asked.truncate(REPORTED_MAX);
         counts.busiest = asked;
     }
 

@@ -1,7 +1,7 @@
 //! Starts the log, with its levels and its destinations: standard output, files, syslog and the monitor.
 
 use super::log_file::LogFile;
-use super::monitor::{Ear, Monitor};
+use super::monitor::{Monitor, MonitorLayer};
 use super::syslog;
 use crate::console::{self, format};
 use lictor_base::cause::cause;
@@ -19,7 +19,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, reload};
 
-struct Lines {
+struct LineFormat {
     json: bool,
 }
 
@@ -33,7 +33,7 @@ const fn threshold(level: LogLevel) -> Level {
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Lines
+impl<S, N> FormatEvent<S, N> for LineFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -85,32 +85,32 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, 
             BoxMakeWriter::new(stream.and(Mutex::new(file)))
         }
     };
-    let (heard, handle) = reload::Layer::new(Targets::new());
+    let (monitor_filter, handle) = reload::Layer::new(Targets::new());
     let monitor = Monitor::new(Box::new(move |level| {
         // Fails only when there is no subscriber.
         let _ = handle.reload(level.map_or_else(Targets::new, targets));
     }));
     let lines = tracing_subscriber::fmt::layer().log_internal_errors(false);
-    let lines = lines.event_format(Lines { json }).with_writer(writer);
-    let ear = Ear(Arc::clone(&monitor));
-    let (written, written_handle) = reload::Layer::new(targets(level));
+    let lines = lines.event_format(LineFormat { json }).with_writer(writer);
+    let monitor_layer = MonitorLayer(Arc::clone(&monitor));
+    let (output_filter, output_handle) = reload::Layer::new(targets(level));
     let syslog = config.syslog.map(|syslog| syslog::Sender::new(Path::new(syslog::SOCKET), syslog)).transpose();
     let syslog = syslog.map_err(|error| format!("enable_syslog: {error}"))?;
-    let silent = syslog.as_ref().and_then(|syslog| syslog.test().err());
-    let (sent, sent_handle) = reload::Layer::new(targets(level));
+    let syslog_error = syslog.as_ref().and_then(|syslog| syslog.test().err());
+    let (syslog_filter, syslog_handle) = reload::Layer::new(targets(level));
     let _ = tracing_subscriber::registry()
-        .with(lines.with_filter(written))
-        .with(ear.with_filter(heard))
-        .with(syslog.with_filter(sent))
+        .with(lines.with_filter(output_filter))
+        .with(monitor_layer.with_filter(monitor_filter))
+        .with(syslog.with_filter(syslog_filter))
         .try_init();
-    if let Some(error) = silent {
+    if let Some(error) = syslog_error {
         tracing::warn!("enable_syslog: nothing listens at {} yet: {error}; start syslog", syslog::SOCKET);
     }
     Ok((
         monitor,
         Box::new(move |level| {
-            drop(written_handle.reload(targets(level)));
-            drop(sent_handle.reload(targets(level)));
+            drop(output_handle.reload(targets(level)));
+            drop(syslog_handle.reload(targets(level)));
         }),
     ))
 }

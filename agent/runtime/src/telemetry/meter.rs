@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum Metric {
     /// A key was written or deleted by this server, the leader: ms until the answer. The next ones likewise.
     KvApply,
     TxnApply,
@@ -97,54 +97,54 @@ enum Kind {
 }
 
 /// Every event, in the order of the enum, with the name of its metric.
-const EVENTS: [(Event, Kind, &str); 38] = [
-    (Event::KvApply, Kind::Timer, "kvs.apply"),
-    (Event::TxnApply, Kind::Timer, "txn.apply"),
-    (Event::CatalogRegister, Kind::Timer, "catalog.register"),
-    (Event::CatalogDeregister, Kind::Timer, "catalog.deregister"),
-    (Event::SessionApply, Kind::Timer, "session.apply"),
-    (Event::SessionRenew, Kind::Timer, "session.renew"),
-    (Event::PreparedApply, Kind::Timer, "prepared-query.apply"),
-    (Event::CommitTime, Kind::Timer, "raft.commitTime"),
-    (Event::ConsistentRead, Kind::Timer, "rpc.consistentRead"),
-    (Event::DispatchLog, Kind::Timer, "raft.leader.dispatchLog"),
-    (Event::StoreLogs, Kind::Timer, "raft.rpc.appendEntries.storeLogs"),
-    (Event::LastContact, Kind::Timer, "raft.leader.lastContact"),
-    (Event::Compaction, Kind::Timer, "raft.snapshot.persist"),
-    (Event::DomainQuery, Kind::Timer, "dns.domain_query"),
-    (Event::StaleDomainQuery, Kind::Counter, "dns.stale_queries"),
-    (Event::RaftApply, Kind::Counter, "raft.apply"),
-    (Event::StateLeader, Kind::Counter, "raft.state.leader"),
-    (Event::StateFollower, Kind::Counter, "raft.state.follower"),
-    (Event::RpcQuery, Kind::Counter, "rpc.query"),
-    (Event::RpcRequest, Kind::Counter, "rpc.request"),
-    (Event::RpcAccept, Kind::Counter, "rpc.accept_conn"),
-    (Event::ClientRpc, Kind::Counter, "client.rpc"),
-    (Event::ClientRpcFailed, Kind::Counter, "client.rpc.failed"),
-    (Event::UdpSent, Kind::Counter, "memberlist.udp.sent"),
-    (Event::UdpReceived, Kind::Counter, "memberlist.udp.received"),
-    (Event::TcpSent, Kind::Counter, "memberlist.tcp.sent"),
-    (Event::TcpConnect, Kind::Counter, "memberlist.tcp.connect"),
-    (Event::TcpAccept, Kind::Counter, "memberlist.tcp.accept"),
-    (Event::SlowTurn, Kind::Counter, "lictor.turn.slow"),
-    (Event::HubEvaluation, Kind::Counter, "lictor.hub.evaluations"),
-    (Event::HubEncode, Kind::Counter, "lictor.hub.encodes"),
-    (Event::HubAnswer, Kind::Counter, "lictor.hub.answers"),
-    (Event::HubEarly, Kind::Counter, "lictor.hub.early"),
-    (Event::RateLimited, Kind::Counter, "rpc.rate_limit.exceeded"),
-    (Event::HttpAnswer, Kind::Timer, "lictor.http.answer"),
-    (Event::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
-    (Event::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
-    (Event::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
+const METRICS: [(Metric, Kind, &str); 38] = [
+    (Metric::KvApply, Kind::Timer, "kvs.apply"),
+    (Metric::TxnApply, Kind::Timer, "txn.apply"),
+    (Metric::CatalogRegister, Kind::Timer, "catalog.register"),
+    (Metric::CatalogDeregister, Kind::Timer, "catalog.deregister"),
+    (Metric::SessionApply, Kind::Timer, "session.apply"),
+    (Metric::SessionRenew, Kind::Timer, "session.renew"),
+    (Metric::PreparedApply, Kind::Timer, "prepared-query.apply"),
+    (Metric::CommitTime, Kind::Timer, "raft.commitTime"),
+    (Metric::ConsistentRead, Kind::Timer, "rpc.consistentRead"),
+    (Metric::DispatchLog, Kind::Timer, "raft.leader.dispatchLog"),
+    (Metric::StoreLogs, Kind::Timer, "raft.rpc.appendEntries.storeLogs"),
+    (Metric::LastContact, Kind::Timer, "raft.leader.lastContact"),
+    (Metric::Compaction, Kind::Timer, "raft.snapshot.persist"),
+    (Metric::DomainQuery, Kind::Timer, "dns.domain_query"),
+    (Metric::StaleDomainQuery, Kind::Counter, "dns.stale_queries"),
+    (Metric::RaftApply, Kind::Counter, "raft.apply"),
+    (Metric::StateLeader, Kind::Counter, "raft.state.leader"),
+    (Metric::StateFollower, Kind::Counter, "raft.state.follower"),
+    (Metric::RpcQuery, Kind::Counter, "rpc.query"),
+    (Metric::RpcRequest, Kind::Counter, "rpc.request"),
+    (Metric::RpcAccept, Kind::Counter, "rpc.accept_conn"),
+    (Metric::ClientRpc, Kind::Counter, "client.rpc"),
+    (Metric::ClientRpcFailed, Kind::Counter, "client.rpc.failed"),
+    (Metric::UdpSent, Kind::Counter, "memberlist.udp.sent"),
+    (Metric::UdpReceived, Kind::Counter, "memberlist.udp.received"),
+    (Metric::TcpSent, Kind::Counter, "memberlist.tcp.sent"),
+    (Metric::TcpConnect, Kind::Counter, "memberlist.tcp.connect"),
+    (Metric::TcpAccept, Kind::Counter, "memberlist.tcp.accept"),
+    (Metric::SlowTurn, Kind::Counter, "lictor.turn.slow"),
+    (Metric::HubEvaluation, Kind::Counter, "lictor.hub.evaluations"),
+    (Metric::HubEncode, Kind::Counter, "lictor.hub.encodes"),
+    (Metric::HubAnswer, Kind::Counter, "lictor.hub.answers"),
+    (Metric::HubEarly, Kind::Counter, "lictor.hub.early"),
+    (Metric::RateLimited, Kind::Counter, "rpc.rate_limit.exceeded"),
+    (Metric::HttpAnswer, Kind::Timer, "lictor.http.answer"),
+    (Metric::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
+    (Metric::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
+    (Metric::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
 ];
 
 /// Events whose durations are also shown as histograms.
-const HISTOGRAMS: [(Event, &str); 5] = [
-    (Event::HttpAnswer, "lictor.http.seconds"),
-    (Event::DomainQuery, "lictor.dns.seconds"),
-    (Event::CommitTime, "lictor.commit.seconds"),
-    (Event::ToCatalog, "lictor.propagation.catalog.seconds"),
-    (Event::ToWatchers, "lictor.propagation.watch.seconds"),
+const HISTOGRAMS: [(Metric, &str); 5] = [
+    (Metric::HttpAnswer, "lictor.http.seconds"),
+    (Metric::DomainQuery, "lictor.dns.seconds"),
+    (Metric::CommitTime, "lictor.commit.seconds"),
+    (Metric::ToCatalog, "lictor.propagation.catalog.seconds"),
+    (Metric::ToWatchers, "lictor.propagation.watch.seconds"),
 ];
 
 /// Queries that Consul counts separately from `api.http`, by service.
@@ -156,20 +156,20 @@ const QUERIES: [(&str, &str); 4] = [
 ];
 
 /// All samples: first those of routes, then those of events.
-type Figures = Vec<Sample>;
+type Samples = Vec<Sample>;
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Intervals {
     begun_ms: u64,
     /// The current interval, as far as it was taken from the recorders.
-    current: Figures,
+    current: Samples,
     /// The last complete interval.
-    last: Option<(u64, Figures, Counts)>,
-    total: Figures,
+    last: Option<(u64, Samples, Counts)>,
+    total: Samples,
     /// The agent's counters when the interval began.
     counts: Counts,
     /// What was not sent yet to statsd, and the agent's counters when the last was.
-    unsent: Figures,
+    unsent: Samples,
     sent: Counts,
 }
 
@@ -184,7 +184,7 @@ pub struct Meter {
     pub(crate) xds_streams: AtomicUsize,
     /// Who asks DNS.
     pub clients: Clients,
-    kept: Mutex<Kept>,
+    intervals: Mutex<Intervals>,
     cluster: cluster::Gauges,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
@@ -193,21 +193,21 @@ pub struct Meter {
 
 impl Default for Meter {
     fn default() -> Self {
-        let places = ROUTES.len() + EVENTS.len();
-        let none = || vec![Sample::default(); places];
+        let count = ROUTES.len() + METRICS.len();
+        let none = || vec![Sample::default(); count];
         Self {
-            recorders: (0..places).map(|_| Recorder::default()).collect(),
+            recorders: (0..count).map(|_| Recorder::default()).collect(),
             histograms: Default::default(),
             counts: Mutex::default(),
             blocking: AtomicUsize::new(0),
             xds_streams: AtomicUsize::new(0),
             clients: Clients::default(),
-            kept: Mutex::new(Kept {
+            intervals: Mutex::new(Intervals {
                 begun_ms: clock::unix_ms(),
                 current: none(),
                 total: none(),
                 unsent: none(),
-                ..Kept::default()
+                ..Intervals::default()
             }),
             cluster: cluster::Gauges::default(),
             tls: OnceLock::new(),
@@ -218,9 +218,9 @@ impl Default for Meter {
 
 /// Counts a waiting read as long as this value lives.
 #[derive(Debug)]
-pub struct Blocked<'a>(&'a AtomicUsize);
+pub struct BlockingGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Blocked<'_> {
+impl Drop for BlockingGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
@@ -232,39 +232,39 @@ fn ms(span: Duration) -> f64 {
 
 impl Meter {
     /// Records one event of this size.
-    pub fn count(&self, event: Event, size: usize) {
-        self.recorders[ROUTES.len() + event as usize].add(1, size as f64);
+    pub fn count(&self, metric: Metric, size: usize) {
+        self.recorders[ROUTES.len() + metric as usize].add(1, size as f64);
     }
 
     /// Records `times` events.
-    pub fn count_each(&self, event: Event, times: u64) {
-        self.recorders[ROUTES.len() + event as usize].add(times, 1.0);
+    pub fn count_each(&self, metric: Metric, times: u64) {
+        self.recorders[ROUTES.len() + metric as usize].add(times, 1.0);
     }
 
     /// Records one event of this duration.
-    pub fn took(&self, event: Event, span: Duration) {
-        self.took_each(event, 1, span);
+    pub fn took(&self, metric: Metric, span: Duration) {
+        self.took_each(metric, 1, span);
     }
 
     /// Records `times` events of this duration each.
-    pub fn took_each(&self, event: Event, times: usize, span: Duration) {
-        self.recorders[ROUTES.len() + event as usize].add(times as u64, ms(span));
-        if let Some(place) = HISTOGRAMS.iter().position(|(shown, _)| *shown == event) {
-            self.histograms[place].add(times as u64, span);
+    pub fn took_each(&self, metric: Metric, times: usize, span: Duration) {
+        self.recorders[ROUTES.len() + metric as usize].add(times as u64, ms(span));
+        if let Some(position) = HISTOGRAMS.iter().position(|(shown, _)| *shown == metric) {
+            self.histograms[position].add(times as u64, span);
         }
     }
 
     /// Records an answered call of the HTTP API.
     pub fn served(&self, route: &'static Route, span: Duration) {
-        if let Some(place) = ROUTES.iter().position(|known| std::ptr::eq(known, route)) {
-            self.recorders[place].add(1, ms(span));
+        if let Some(position) = ROUTES.iter().position(|known| std::ptr::eq(known, route)) {
+            self.recorders[position].add(1, ms(span));
         }
     }
 
     /// Counts a read that begins to wait.
-    pub fn blocks(&self) -> Blocked<'_> {
+    pub fn blocks(&self) -> BlockingGuard<'_> {
         self.blocking.fetch_add(1, Relaxed);
-        Blocked(&self.blocking)
+        BlockingGuard(&self.blocking)
     }
 
     /// Stores the agent's own counters.
@@ -276,85 +276,86 @@ impl Meter {
         *lock(&self.counts)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        lock(&self.kept)
+    fn intervals(&self) -> MutexGuard<'_, Intervals> {
+        lock(&self.intervals)
     }
 
     /// Moves what the recorders hold into the current interval and the total.
-    fn gather(&self, kept: &mut Kept) {
-        for (place, recorder) in self.recorders.iter().enumerate() {
+    fn collect(&self, intervals: &mut Intervals) {
+        for (position, recorder) in self.recorders.iter().enumerate() {
             let seen = recorder.take();
-            kept.current[place].merge(&seen);
-            kept.total[place].merge(&seen);
-            kept.unsent[place].merge(&seen);
+            intervals.current[position].merge(&seen);
+            intervals.total[position].merge(&seen);
+            intervals.unsent[position].merge(&seen);
         }
     }
 
     /// On the leader: records the time since it heard from each other server.
-    pub(crate) fn heard(&self, view: &View) {
+    pub(crate) fn record_contacts(&self, view: &View) {
         let others = view.servers.iter().filter(|server| view.leading && !server.leader);
         let spans = others.filter_map(|server| server.health?.last_contact);
-        spans.for_each(|span| self.took(Event::LastContact, span));
+        spans.for_each(|span| self.took(Metric::LastContact, span));
     }
 
     /// Ends the current interval.
     pub fn turn(&self, now_ms: u64) {
         self.clients.turn();
         let counts = self.counts();
-        let mut kept = self.kept();
-        self.gather(&mut kept);
-        let figures = std::mem::replace(&mut kept.current, vec![Sample::default(); self.recorders.len()]);
-        let before = std::mem::replace(&mut kept.counts, counts);
-        let begun_ms = std::mem::replace(&mut kept.begun_ms, now_ms);
-        kept.last = Some((begun_ms, figures, since(counts, before)));
+        let mut intervals = self.intervals();
+        self.collect(&mut intervals);
+        let window = std::mem::replace(&mut intervals.current, vec![Sample::default(); self.recorders.len()]);
+        let before = std::mem::replace(&mut intervals.counts, counts);
+        let begun_ms = std::mem::replace(&mut intervals.begun_ms, now_ms);
+        intervals.last = Some((begun_ms, window, since(counts, before)));
     }
 
     /// When the last complete interval began, in ms since 1970.
     pub fn complete(&self) -> Option<u64> {
-        self.kept().last.as_ref().map(|(begun_ms, ..)| *begun_ms)
+        self.intervals().last.as_ref().map(|(begun_ms, ..)| *begun_ms)
     }
 
     /// The last complete interval, or the current one while it is the first. Gauges have their present values.
     pub fn interval(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
-        let mut kept = self.kept();
-        self.gather(&mut kept);
-        let report = match &kept.last {
-            Some((begun_ms, figures, counts)) => rows(*begun_ms, figures, *counts),
-            None => rows(kept.begun_ms, &kept.current, since(counts, kept.counts)),
+        let mut intervals = self.intervals();
+        self.collect(&mut intervals);
+        let report = match &intervals.last {
+            Some((begun_ms, window, counts)) => rows(*begun_ms, window, *counts),
+            None => rows(intervals.begun_ms, &intervals.current, since(counts, intervals.counts)),
         };
-        drop(kept);
+        drop(intervals);
         Report { gauges: self.gauges(context), ..report }
     }
 
     /// Everything since the last call, for a server that adds it up.
     pub fn unsent(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
-        let mut kept = self.kept();
-        self.gather(&mut kept);
-        let figures = std::mem::replace(&mut kept.unsent, vec![Sample::default(); self.recorders.len()]);
-        let before = std::mem::replace(&mut kept.sent, counts);
-        drop(kept);
-        Report { gauges: self.gauges(context), ..rows(0, &figures, since(counts, before)) }
+        let mut intervals = self.intervals();
+        self.collect(&mut intervals);
+        let window = std::mem::replace(&mut intervals.unsent, vec![Sample::default(); self.recorders.len()]);
+        let before = std::mem::replace(&mut intervals.sent, counts);
+        drop(intervals);
+        Report { gauges: self.gauges(context), ..rows(0, &window, since(counts, before)) }
     }
 
     /// Number of requests of clients and agents since the start.
     pub fn requests(&self) -> u64 {
-        let mut kept = self.kept();
-        self.gather(&mut kept);
-        let (routes, events) = kept.total.split_at(ROUTES.len());
-        let asked = [Event::DomainQuery, Event::RpcRequest].map(|event| &events[event as usize]);
+        let mut intervals = self.intervals();
+        self.collect(&mut intervals);
+        let (routes, events) = intervals.total.split_at(ROUTES.len());
+        let asked = [Metric::DomainQuery, Metric::RpcRequest].map(|metric| &events[metric as usize]);
         routes.iter().chain(asked).map(|sample| sample.count).sum()
     }
 
     /// Everything since the start.
     pub fn total(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
-        let mut kept = self.kept();
-        self.gather(&mut kept);
-        let report = rows(kept.begun_ms, &kept.total, counts);
-        drop(kept);
-        let histograms = HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), kept)| Row::new(name, kept.read()));
+        let mut intervals = self.intervals();
+        self.collect(&mut intervals);
+        let report = rows(intervals.begun_ms, &intervals.total, counts);
+        drop(intervals);
+        let histograms =
+            HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), intervals)| Row::new(name, intervals.read()));
         Report { gauges: self.gauges(context), histograms: histograms.collect(), ..report }
     }
 
@@ -444,8 +445,8 @@ const fn since(now: Counts, before: Counts) -> Counts {
 }
 
 /// Everything but the gauges. Routes without calls are left out.
-fn rows(begun_ms: u64, figures: &[Sample], counts: Counts) -> Report {
-    let (routes, events) = figures.split_at(ROUTES.len());
+fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
+    let (routes, events) = window.split_at(ROUTES.len());
     let mut samples: Vec<Row<Sample>> = ROUTES
         .iter()
         .zip(routes)
@@ -482,7 +483,7 @@ fn rows(begun_ms: u64, figures: &[Sample], counts: Counts) -> Report {
         let asked = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
         counters.push(Row::new(name, Sample::ones(asked.map(|(_, sample)| sample.count).sum())));
     }
-    for ((_, kind, name), sample) in EVENTS.iter().zip(events) {
+    for ((_, kind, name), sample) in METRICS.iter().zip(events) {
         let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
         rows.push(Row::new(name, *sample));
     }
@@ -520,9 +521,9 @@ mod tests {
 
     #[test]
     fn events_have_places_of_their_own() {
-        for (place, (event, _, name)) in EVENTS.iter().enumerate() {
-            assert_eq!(*event as usize, place, "{event:?}");
-            assert_eq!(EVENTS.iter().filter(|(_, _, other)| other == name).count(), 1, "{name}");
+        for (position, (metric, _, name)) in METRICS.iter().enumerate() {
+            assert_eq!(*metric as usize, position, "{metric:?}");
+            assert_eq!(METRICS.iter().filter(|(_, _, other)| other == name).count(), 1, "{name}");
         }
     }
 
@@ -537,7 +538,7 @@ mod tests {
         let kv = ROUTES.iter().find(|route| route.pattern.template() == "/v1/kv/{key}").expect("a route");
         meter.served(kv, Duration::from_millis(2));
         meter.served(kv, Duration::from_millis(4));
-        meter.count(Event::UdpSent, 100);
+        meter.count(Metric::UdpSent, 100);
         meter.counted(Counts { joined: 2, ..Counts::default() });
         let first = meter.interval(context);
         let row = &first.samples[0];
@@ -547,7 +548,7 @@ mod tests {
         assert_eq!(meter.interval(context).samples[0], *row, "reading changes nothing");
 
         meter.turn(10_000);
-        meter.count(Event::UdpSent, 50);
+        meter.count(Metric::UdpSent, 50);
         let last = meter.interval(context);
         assert_eq!(find(&last.counters, "memberlist.udp.sent").value.sum, 100.0, "the complete interval");
         meter.counted(Counts { joined: 3, ..Counts::default() });

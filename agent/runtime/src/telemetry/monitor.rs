@@ -29,15 +29,15 @@ const LISTENERS_MAX: usize = 64;
 /// There are too many listeners already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{LISTENERS_MAX} clients are following this agent's log already; end one of them")]
-pub struct Crowded;
+pub struct TooManyListeners;
 
 /// Sets the lowest log level that any listener wants; `None` when there are no listeners.
-pub type Tune = Box<dyn Fn(Option<LogLevel>) + Send + Sync>;
+pub type LevelCallback = Box<dyn Fn(Option<LogLevel>) + Send + Sync>;
 
 /// All listeners.
 pub struct Monitor {
     listeners: Mutex<Vec<Arc<Listener>>>,
-    tune: Tune,
+    set_level: LevelCallback,
 }
 
 impl fmt::Debug for Monitor {
@@ -88,8 +88,8 @@ impl Listener {
 }
 
 impl Monitor {
-    pub fn new(tune: Tune) -> Arc<Self> {
-        Arc::new(Self { listeners: Mutex::default(), tune })
+    pub fn new(set_level: LevelCallback) -> Arc<Self> {
+        Arc::new(Self { listeners: Mutex::default(), set_level })
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Listener>>> {
@@ -97,28 +97,28 @@ impl Monitor {
     }
 
     /// Streams the lines of this level and above, from now on.
-    pub fn listen(self: &Arc<Self>, level: LogLevel, json: bool) -> Result<Lines, Crowded> {
+    pub fn listen(self: &Arc<Self>, level: LogLevel, json: bool) -> Result<LogStream, TooManyListeners> {
         let listener = Arc::new(Listener { level, json, queue: Mutex::default() });
         let mut listeners = self.lock();
         if listeners.len() >= LISTENERS_MAX {
-            return Err(Crowded);
+            return Err(TooManyListeners);
         }
         listeners.push(Arc::clone(&listener));
-        (self.tune)(lowest(&listeners));
+        (self.set_level)(lowest(&listeners));
         drop(listeners);
-        let mut beat = tokio::time::interval(FLUSH);
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Lines { listener, monitor: Arc::clone(self), beat })
+        let mut ticks = tokio::time::interval(FLUSH);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Ok(LogStream { listener, monitor: Arc::clone(self), ticks })
     }
 
-    fn forget(&self, listener: &Arc<Listener>) {
+    fn remove(&self, listener: &Arc<Listener>) {
         let mut listeners = self.lock();
         listeners.retain(|other| !Arc::ptr_eq(other, listener));
-        (self.tune)(lowest(&listeners));
+        (self.set_level)(lowest(&listeners));
     }
 
     /// Queues a line for all listeners of its level. Each format is written at most once.
-    fn hear(&self, level: LogLevel, write: impl Fn(bool) -> String) {
+    fn publish(&self, level: LogLevel, write: impl Fn(bool) -> String) {
         let mut forms: [Option<String>; 2] = [None, None];
         for listener in self.lock().iter().filter(|listener| level >= listener.level) {
             let line = forms[usize::from(listener.json)].get_or_insert_with(|| write(listener.json));
@@ -133,19 +133,19 @@ fn lowest(listeners: &[Arc<Listener>]) -> Option<LogLevel> {
 
 /// The stream of one listener, as the body of a response. Dropping it removes the listener.
 #[derive(Debug)]
-pub struct Lines {
+pub struct LogStream {
     listener: Arc<Listener>,
     monitor: Arc<Monitor>,
-    beat: Interval,
+    ticks: Interval,
 }
 
-impl Drop for Lines {
+impl Drop for LogStream {
     fn drop(&mut self) {
-        self.monitor.forget(&self.listener);
+        self.monitor.remove(&self.listener);
     }
 }
 
-impl Body for Lines {
+impl Body for LogStream {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -154,7 +154,7 @@ impl Body for Lines {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         loop {
-            ready!(self.beat.poll_tick(context));
+            ready!(self.ticks.poll_tick(context));
             let text = self.listener.take();
             if !text.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(text.into()))));
@@ -164,11 +164,11 @@ impl Body for Lines {
 }
 
 /// The monitor as a layer of the log.
-pub(crate) struct Ear(pub(crate) Arc<Monitor>);
+pub(crate) struct MonitorLayer(pub(crate) Arc<Monitor>);
 
-impl<S: Subscriber> Layer<S> for Ear {
+impl<S: Subscriber> Layer<S> for MonitorLayer {
     fn on_event(&self, event: &Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
-        self.0.hear(format::level(event), |json| format::line(event, json));
+        self.0.publish(format::level(event), |json| format::line(event, json));
     }
 }
 
@@ -182,8 +182,8 @@ mod tests {
         (Monitor::new(Box::new(move |level| *told.lock().expect("no panic") = level)), tuned)
     }
 
-    fn hear(monitor: &Monitor, level: LogLevel, text: &str) {
-        monitor.hear(level, |json| format!("{}{text}\n", if json { "json " } else { "" }));
+    fn publish(monitor: &Monitor, level: LogLevel, text: &str) {
+        monitor.publish(level, |json| format!("{}{text}\n", if json { "json " } else { "" }));
     }
 
     #[tokio::test]
@@ -192,8 +192,8 @@ mod tests {
         let loud = monitor.listen(LogLevel::Warn, false).expect("room");
         let all = monitor.listen(LogLevel::Debug, true).expect("room");
         assert_eq!(*tuned.lock().expect("no panic"), Some(LogLevel::Debug));
-        hear(&monitor, LogLevel::Debug, "a");
-        hear(&monitor, LogLevel::Error, "b");
+        publish(&monitor, LogLevel::Debug, "a");
+        publish(&monitor, LogLevel::Error, "b");
         assert_eq!((loud.listener.take(), all.listener.take()), ("b\n".to_owned(), "json a\njson b\n".to_owned()));
         drop(all);
         assert_eq!(*tuned.lock().expect("no panic"), Some(LogLevel::Warn));
@@ -207,14 +207,14 @@ mod tests {
         let slow = monitor.listen(LogLevel::Info, false).expect("room");
         let line = "x".repeat(QUEUE_MAX / 4 - 1);
         for _ in 0..7 {
-            hear(&monitor, LogLevel::Info, &line);
+            publish(&monitor, LogLevel::Info, &line);
         }
         assert_eq!(slow.listener.queue.lock().expect("no panic").bytes, QUEUE_MAX);
         let text = slow.listener.take();
         assert!(text.len() < QUEUE_MAX + 200, "never more memory than that");
         let last = text.lines().last().unwrap_or_default();
         assert!(last.contains("[WARN]  agent.monitor: 3 lines of the log were lost"), "{last}");
-        hear(&monitor, LogLevel::Info, "on it goes");
+        publish(&monitor, LogLevel::Info, "on it goes");
         assert_eq!(slow.listener.take(), "on it goes\n");
     }
 
@@ -223,7 +223,7 @@ mod tests {
         let (monitor, _) = monitor();
         let mut all: Vec<_> =
             (0..LISTENERS_MAX).map(|_| monitor.listen(LogLevel::Info, false).expect("room")).collect();
-        assert_eq!(monitor.listen(LogLevel::Info, false).err(), Some(Crowded));
+        assert_eq!(monitor.listen(LogLevel::Info, false).err(), Some(TooManyListeners));
         all.pop();
         assert!(monitor.listen(LogLevel::Info, false).is_ok());
     }

@@ -45,21 +45,21 @@ pub enum TlsError {
 
 /// What one kind of port has.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Found {
+pub(super) struct PortFiles {
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    pub(super) own: Option<Own>,
+    pub(super) own: Option<OwnCertificate>,
 }
 
 /// The agent's certificate and its key.
 #[derive(Clone, Debug)]
-pub(super) struct Own {
+pub(super) struct OwnCertificate {
     path: PathBuf,
     pub(super) key: Arc<CertifiedKey>,
     not_before: u64,
     pub(super) not_after: u64,
 }
 
-impl Own {
+impl OwnCertificate {
     fn new(path: PathBuf, chain: Vec<CertificateDer<'static>>, key: &PrivateKey) -> Result<Self, TlsError> {
         let valid = chain.first().and_then(|certificate| validity(certificate));
         let (not_before, not_after) = valid.ok_or_else(|| TlsError::NoCertificate { path: path.clone() })?;
@@ -70,7 +70,7 @@ impl Own {
     }
 
     /// The certificate that servers gave to this agent, in DER, and its key in SEC 1 form.
-    pub(super) fn given(certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
+    pub(super) fn issued(certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         let chain = vec![CertificateDer::from(certificate.to_vec())];
         let path = PathBuf::from("the certificate from the servers");
         match PrivateKey::from_der(&PrivateKeyDer::Sec1(key.into())) {
@@ -90,10 +90,10 @@ impl Own {
     }
 
     /// Whether the last tenth of its life has begun, and how many days of it are left.
-    pub(super) fn waning(&self, unix_s: u64) -> Option<TlsError> {
+    pub(super) fn expiring(&self, unix_s: u64) -> Option<TlsError> {
         let left = self.not_after.saturating_sub(unix_s);
-        let wanes = expires_soon((self.not_before, self.not_after), unix_s);
-        wanes.then(|| TlsError::Waning { path: self.path.clone(), days: left / (24 * 3600) })
+        let is_expiring = expires_soon((self.not_before, self.not_after), unix_s);
+        is_expiring.then(|| TlsError::Waning { path: self.path.clone(), days: left / (24 * 3600) })
     }
 }
 
@@ -133,9 +133,9 @@ pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn authorities(face: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let mut found = face.ca_file.as_deref().map(certificates).transpose()?.unwrap_or_default();
-    if let Some(directory) = &face.ca_path {
+fn authorities(port_config: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let mut found = port_config.ca_file.as_deref().map(certificates).transpose()?.unwrap_or_default();
+    if let Some(directory) = &port_config.ca_path {
         for file in files_below(directory).map_err(|source| TlsError::Read { path: directory.clone(), source })? {
             match certificates(&file) {
                 Ok(certificates) => found.extend(certificates),
@@ -145,7 +145,7 @@ fn authorities(face: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError>
             }
         }
     }
-    match face.ca_file.as_ref().or(face.ca_path.as_ref()) {
+    match port_config.ca_file.as_ref().or(port_config.ca_path.as_ref()) {
         Some(path) if !found.is_empty() && TrustStore::new(&found).is_empty() => {
             Err(TlsError::Unusable { path: path.clone(), source: CertificateError::BadEncoding.into() })
         }
@@ -158,13 +158,13 @@ pub fn identity(files: &(PathBuf, PathBuf)) -> Result<Arc<CertifiedKey>, TlsErro
     own(files).map(|own| own.key)
 }
 
-fn own((certificate, key): &(PathBuf, PathBuf)) -> Result<Own, TlsError> {
+fn own((certificate, key): &(PathBuf, PathBuf)) -> Result<OwnCertificate, TlsError> {
     let chain = certificates(certificate)?;
     let secret = PrivateKey::from_pem(&String::from_utf8_lossy(&read(key)?)).map_err(|error| match error {
         KeyError::Missing => TlsError::NoKey { path: key.clone() },
         error => TlsError::Unusable { path: key.clone(), source: error.into() },
     })?;
-    Own::new(certificate.clone(), chain, &secret).map_err(|error| match error {
+    OwnCertificate::new(certificate.clone(), chain, &secret).map_err(|error| match error {
         TlsError::Unusable { source: rustls::Error::InconsistentKeys(_), .. } => {
             TlsError::OtherKey { certificate: certificate.clone(), key: key.clone() }
         }
@@ -172,10 +172,10 @@ fn own((certificate, key): &(PathBuf, PathBuf)) -> Result<Own, TlsError> {
     })
 }
 
-impl Found {
-    pub(super) fn read(face: &TlsFace) -> Result<Self, TlsError> {
-        let own = face.own.as_ref().map(own).transpose()?;
-        Ok(Self { authorities: authorities(face)?, own })
+impl PortFiles {
+    pub(super) fn read(port_config: &TlsFace) -> Result<Self, TlsError> {
+        let own = port_config.own.as_ref().map(own).transpose()?;
+        Ok(Self { authorities: authorities(port_config)?, own })
     }
 
     /// A defect of the agent's chain for which every peer that trusts the same CAs will refuse it.

@@ -1,7 +1,7 @@
 //! Keeps a connection from outliving the certificate that opened it.
 
 use super::Tls;
-use super::faces::{ClientVerifier, Faces};
+use super::contexts::{ClientVerifier, TlsContexts};
 use crate::os::clock;
 use lictor_api::ca::identity;
 use lictor_api::port::Peer;
@@ -28,27 +28,28 @@ pub(crate) struct Session {
     /// Unix time in ms.
     expires_ms: u64,
     /// The configuration that accepted them.
-    faces: Arc<Faces>,
+    contexts: Arc<TlsContexts>,
 }
 
 impl Session {
-    pub(super) fn new(port: Port, faces: Arc<Faces>, tls: Option<&rustls::ServerConnection>) -> Self {
+    pub(super) fn new(port: Port, contexts: Arc<TlsContexts>, tls: Option<&rustls::ServerConnection>) -> Self {
         let chain = tls.and_then(|tls| tls.peer_certificates()).unwrap_or_default().to_vec();
         let expires_ms = chain.first().map_or(u64::MAX, |leaf| identity::expiry(leaf).saturating_mul(1000));
-        Self { port, encrypted: tls.is_some(), chain, expires_ms, faces }
+        Self { port, encrypted: tls.is_some(), chain, expires_ms, contexts }
     }
 
     pub(crate) fn peer(&self) -> Peer {
-        self.faces.peer(self.chain.first())
+        self.contexts.peer(self.chain.first())
     }
 
     /// Whether the client may be a server of this other datacenter.
     pub(crate) fn is_server_of(&self, datacenter: &str) -> bool {
         match (self.peer(), self.chain.first()) {
             (Peer::Unverified | Peer::Agent(_), _) => false,
-            (_, Some(leaf)) if self.faces.server_name.is_some() => {
-                self.faces.server_name_in(datacenter).is_some_and(|name| lictor_pki::verify_name(leaf, &name).is_ok())
-            }
+            (_, Some(leaf)) if self.contexts.server_name.is_some() => self
+                .contexts
+                .server_name_in(datacenter)
+                .is_some_and(|name| lictor_pki::verify_name(leaf, &name).is_ok()),
             _ => true,
         }
     }
@@ -60,10 +61,10 @@ impl Session {
 
     /// Completes when the certificate has expired, or a new configuration would not accept it as the same peer.
     pub(crate) async fn ended(&self, tls: &Tls) {
-        let mut checked = Arc::clone(&self.faces);
+        let mut checked = Arc::clone(&self.contexts);
         while !self.remaining().is_zero() {
             tokio::time::sleep(self.remaining().min(clock::now().until_tick(CHECK_INTERVAL))).await;
-            let current = tls.faces.load_full();
+            let current = tls.contexts.load_full();
             if !Arc::ptr_eq(&current, &checked) && !self.is_accepted_by(&current) {
                 return;
             }
@@ -71,7 +72,7 @@ impl Session {
         }
     }
 
-    fn is_accepted_by(&self, faces: &Faces) -> bool {
+    fn is_accepted_by(&self, contexts: &TlsContexts) -> bool {
         let verifies = |verifier: &ClientVerifier| match self.chain.split_first() {
             Some((leaf, intermediates)) => {
                 let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::unix_ms()));
@@ -80,10 +81,10 @@ impl Session {
             None => !verifier.client_auth_mandatory(),
         };
         match self.port {
-            Port::Https => faces.https_clients.as_ref().is_none_or(verifies),
-            Port::Grpc => faces.grpc_clients.as_ref().is_none_or(verifies),
+            Port::Https => contexts.https_clients.as_ref().is_none_or(verifies),
+            Port::Grpc => contexts.grpc_clients.as_ref().is_none_or(verifies),
             Port::Rpc => {
-                faces.rpc_clients.as_ref().is_none_or(verifies) && faces.peer(self.chain.first()) == self.peer()
+                contexts.rpc_clients.as_ref().is_none_or(verifies) && contexts.peer(self.chain.first()) == self.peer()
             }
         }
     }

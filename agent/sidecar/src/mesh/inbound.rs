@@ -10,7 +10,7 @@ use http::header::{HOST, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
 use lictor_catalog::mesh::MeshSettings;
 use lictor_mesh::Intentions;
-use lictor_runtime::os::lack::Seldom;
+use lictor_runtime::os::exhaustion::OncePerMinute;
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -145,8 +145,8 @@ pub(super) struct Inbound {
     policy_changes: watch::Sender<()>,
     connections: AtomicU64,
     /// Separate, so that failed handshakes do not hide denials.
-    refusals: Seldom,
-    denials: Seldom,
+    refusals: OncePerMinute,
+    denials: OncePerMinute,
 }
 
 impl Inbound {
@@ -158,8 +158,8 @@ impl Inbound {
             config,
             policy_changes: watch::Sender::default(),
             connections: 0.into(),
-            refusals: Seldom::new(),
-            denials: Seldom::new(),
+            refusals: OncePerMinute::new(),
+            denials: OncePerMinute::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 //! step through the log. Both work on every agent; only bytes and commands travel between them.
 
 use super::Dispatcher;
-use crate::body::pieces::{self, Pieces};
+use crate::body::channel::{self, ChannelBody};
 use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
@@ -28,25 +28,24 @@ use tokio::sync::OwnedSemaphorePermit;
 pub(super) const BACKUPS_MAX: usize = 4;
 
 /// An archive that begins to come, or why a server refuses it.
-type Archived = Result<(Saved, Pieces), String>;
+type SaveResult = Result<(Saved, ChannelBody), String>;
 
 impl Dispatcher {
     /// The catalog as an archive.
     ///
     /// # Errors
     /// The reply to the client, when no server gives the archive.
-    pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, Pieces), Reply> {
-        let seat = self.seat().ok_or_else(crowded)?;
+    pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, ChannelBody), Reply> {
+        let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let until = clock::now() + CALL_TIMEOUT;
         let token = self.speakers.secret_for(token);
-        let archived = match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until))
-            .await
+        let result = match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until)).await
         {
             Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => self.save_as_survivor(&token).map(Some),
-            archived => archived,
+            result => result,
         };
-        match archived {
-            Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(seat))),
+        match result {
+            Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
             Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
             // A lost read is repeated, so its outcome is never unknown.
             Ok(None) => Err(forward::given_up(Unserved::Unreachable)),
@@ -60,9 +59,9 @@ impl Dispatcher {
         datacenter: &str,
         consistency: Consistency,
         token: &str,
-    ) -> Result<(Saved, Pieces), Reply> {
-        let seat = self.seat().ok_or_else(crowded)?;
-        let asked = AskedToSave { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
+    ) -> Result<(Saved, ChannelBody), Reply> {
+        let permit = self.backup_permit().ok_or_else(too_many_backups)?;
+        let request = AskedToSave { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
         let failed = |error: WanError| Reply::text(500, error.to_string());
         let is_server = self.facts().config.server;
         let servers = match is_server {
@@ -72,13 +71,13 @@ impl Dispatcher {
         let mut failure = failed(self.state.federation().unreachable(datacenter));
         for server in servers {
             let response = if is_server {
-                let body = rpc::encode(&(asked, wan::outgoing_token(self, token)));
+                let body = rpc::encode(&(request, wan::outgoing_token(self, token)));
                 wan::unless_silent(self, server, self.client.save_by(server, SAVE, body)).await
             } else {
-                Some(self.client.save_by(server, RELAY_SAVE, rpc::encode(&(asked, token, datacenter))).await)
+                Some(self.client.save_by(server, RELAY_SAVE, rpc::encode(&(request, token, datacenter))).await)
             };
             match response {
-                Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(seat))),
+                Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
                 Some(Ok(Err(why))) => failure = forward::given_up(why),
                 Some(Err(Failed::Refused(why))) => {
                     let is_denied = why.starts_with("Permission denied") || why.ends_with("ACL not found");
@@ -95,7 +94,7 @@ impl Dispatcher {
     ///
     /// Only after the hold time has passed without a leader, so that an ordinary restart neither yields an old backup nor
     /// honours a revoked token. Not for other agents, which may reach a server that has caught up.
-    fn save_as_survivor(&self, token: &str) -> Result<Archived, Unserved> {
+    fn save_as_survivor(&self, token: &str) -> Result<SaveResult, Unserved> {
         let view = self.view();
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
@@ -104,17 +103,17 @@ impl Dispatcher {
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
-    pub async fn save_forwarded(&self, asked: AskedToSave, token: &str) -> Result<Archived, Unserved> {
-        let AskedToSave { consistency, hops, budget_ms } = asked;
-        let seat = self.seat().ok_or(Unserved::Busy)?;
+    pub async fn save_forwarded(&self, request: AskedToSave, token: &str) -> Result<SaveResult, Unserved> {
+        let AskedToSave { consistency, hops, budget_ms } = request;
+        let permit = self.backup_permit().ok_or(Unserved::Busy)?;
         match self.try_to_save((consistency, token), hops, deadline(self, budget_ms)).await {
-            Attempt::Done(archived) => Ok(archived.map(|(saved, archive)| (saved, archive.seated(seat)))),
+            Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.seated(permit)))),
             Attempt::Unserved(why) => Err(why),
             Attempt::Lost => Err(Unserved::Unreachable),
         }
     }
 
-    fn seat(&self) -> Option<OwnedSemaphorePermit> {
+    fn backup_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.backups).try_acquire_owned().ok()
     }
 
@@ -123,7 +122,7 @@ impl Dispatcher {
         (consistency, token): (Consistency, &str),
         hops: u8,
         deadline: Instant,
-    ) -> Attempt<Archived> {
+    ) -> Attempt<SaveResult> {
         let view = self.view();
         let servers = match elsewhere(self, forward::place_read(consistency, &view), hops) {
             Ok(Some(_)) if consistency == Consistency::Stale && !self.facts().config.server => forward::servers(self),
@@ -139,26 +138,31 @@ impl Dispatcher {
             }
             Err(why) => return Attempt::Unserved(why),
         };
-        let asked = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
-        let answered = try_each(servers, Operation::Read, |server| self.save_at(server, asked, token));
-        answered.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
+        let request = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
+        let response = try_each(servers, Operation::Read, |server| self.save_at(server, request, token));
+        response.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
     }
 
-    async fn save_at(&self, server: SocketAddr, asked: AskedToSave, token: &str) -> Result<Attempt<Archived>, Failed> {
-        let answered = self.asked(self.client.save(server, &asked, token).await)?;
-        Ok(answered.map_or_else(Attempt::Unserved, |archived| Attempt::Done(Ok(archived))))
+    async fn save_at(
+        &self,
+        server: SocketAddr,
+        request: AskedToSave,
+        token: &str,
+    ) -> Result<Attempt<SaveResult>, Failed> {
+        let response = self.count_rpc(self.client.save(server, &request, token).await)?;
+        Ok(response.map_or_else(Attempt::Unserved, |result| Attempt::Done(Ok(result))))
     }
 
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
     pub async fn restore(&self, body: Incoming, token: &str) -> Reply {
-        let Some(_seat) = self.seat() else { return crowded() };
+        let Some(_permit) = self.backup_permit() else { return too_many_backups() };
         let facts = Arc::clone(&self.handle.facts);
         let unpack = move |input| {
             let datacenter = Some(facts.config.datacenter.as_str());
             let http = &facts.config.http_config;
             snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
-        let Snapshot { store, report, source, meta, .. } = match pieces::read(body, ARCHIVE_MAX, unpack).await {
+        let Snapshot { store, report, source, meta, .. } = match channel::read(body, ARCHIVE_MAX, unpack).await {
             Ok(Ok(snapshot)) => snapshot,
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
@@ -181,18 +185,18 @@ impl Dispatcher {
     }
 }
 
-fn crowded() -> Reply {
+fn too_many_backups() -> Reply {
     let text = format!("{BACKUPS_MAX} snapshots are being saved or restored at this agent already; try again later");
     Reply::text(429, text)
 }
 
 /// A view as an archive that is written while it is sent, with its index and age.
-fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, Pieces) {
+fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, ChannelBody) {
     let freshness = Freshness::of(&view, clock::now());
     let known_leader = freshness.known_leader;
     let last_contact_ms = freshness.age_ms(consistency);
     let saved = Saved { index: view.applied, known_leader, last_contact_ms };
     let source =
         archive::Source { datacenter: Some(host.facts().config.datacenter.clone()), cluster: host.client.cluster() };
-    (saved, Pieces::written(move |writer| archive::write(&view, source, writer)))
+    (saved, ChannelBody::written(move |writer| archive::write(&view, source, writer)))
 }

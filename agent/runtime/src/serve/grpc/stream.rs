@@ -4,7 +4,7 @@ use super::status::{Code, Status};
 use super::watches::Watches;
 use crate::os::clock;
 use crate::os::throttle::throttled;
-use crate::telemetry::meter::Event;
+use crate::telemetry::meter::Metric;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
@@ -100,7 +100,7 @@ impl XdsStream {
         match &response {
             Ok(_) => {
                 if let Some(opened) = self.opened.take() {
-                    self.watches.dispatcher.handle.meter.took(Event::XdsStreamStart, clock::now().since(opened));
+                    self.watches.dispatcher.handle.meter.took(Metric::XdsStreamStart, clock::now().since(opened));
                 }
             }
             Err(Status { code: Code::Ok, .. }) => {}

@@ -1,9 +1,9 @@
 //! The HTTP listeners, their streamed responses, and the web UI.
 
-pub mod figures;
-pub mod guarded;
+pub mod authorized;
+pub mod lenient;
 pub mod local;
+pub mod metrics;
 pub mod page;
 pub mod server;
-pub mod typed;
 pub mod watch;

@@ -1,19 +1,19 @@
 //! The only file that turns hyper's requests into [`Call`]s and [`Reply`]s into hyper's responses, over TCP and unix
 //! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
 
-use super::figures::Figures;
-use super::guarded::Guarded;
-use super::typed::AsTyped;
+use super::authorized::AuthorizedBody;
+use super::lenient::LenientUrls;
+use super::metrics::MetricsStream;
 use super::{page, watch};
-use crate::body::slices::Slices;
-use crate::body::{BadBody, whole};
+use crate::body::slices::SlicedBody;
+use crate::body::{BodyError, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::limits::HEADERS_MAX;
-use crate::limits::connections::Connections;
+use crate::limits::connections::ConnectionLimiter;
 use crate::limits::quota::Permit;
+use crate::net::idle::unless_silent;
 use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::net::listener;
-use crate::net::silence::unless_silent;
 use crate::os::task;
 use crate::os::throttle::throttled;
 use crate::tls::{Stream, Tls, begins_tls};
@@ -64,12 +64,12 @@ const REFUSALS_MAX: usize = 64;
 pub async fn serve_tcp(
     listener: TcpListener,
     dispatcher: Arc<Dispatcher>,
-    connections: Arc<Connections>,
+    connections: Arc<ConnectionLimiter>,
     tls: Option<Arc<Tls>>,
 ) {
     loop {
         let (stream, peer) = listener::next_client(|| listener.accept()).await;
-        let Some(seat) = connections.enter(peer.ip()) else {
+        let Some(permit) = connections.acquire(peer.ip()) else {
             throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
             refuse_connection(stream, tls.clone());
             continue;
@@ -80,14 +80,14 @@ pub async fn serve_tcp(
         task::spawn(async move {
             match tls {
                 None => {
-                    if let Some(settings) = heard(&stream).await {
+                    if let Some(settings) = detect_version(&stream).await {
                         connection(stream, settings, Some(peer.ip()), dispatcher).await;
                     }
                 }
                 // On the heap, so that connections without TLS do not reserve room for it.
-                Some(tls) => Box::pin(secure(stream, &tls, peer.ip(), dispatcher)).await,
+                Some(tls) => Box::pin(serve_https(stream, &tls, peer.ip(), dispatcher)).await,
             }
-            drop(seat);
+            drop(permit);
         });
     }
 }
@@ -114,9 +114,9 @@ fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
 }
 
 /// Serves a connection over HTTPS, or says that it must be that.
-async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<Dispatcher>) {
-    let within = dispatcher.handle.facts.config.limits.https_handshake;
-    match tokio::time::timeout(within, begins_tls(&stream)).await {
+async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<Dispatcher>) {
+    let limit = dispatcher.handle.facts.config.limits.https_handshake;
+    match tokio::time::timeout(limit, begins_tls(&stream)).await {
         Ok(Some(true)) => {}
         Ok(Some(false)) => {
             let _ = stream.write_all(PLAIN_REFUSED.as_bytes()).await;
@@ -124,7 +124,7 @@ async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<
         }
         Ok(None) | Err(_) => return,
     }
-    if let Some((stream, session)) = tls.accept_session(stream, within).await {
+    if let Some((stream, session)) = tls.accept_session(stream, limit).await {
         let settings = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY } else { &HTTP1 };
         tokio::select! {
             () = connection(Box::new(stream) as Box<dyn Stream>, settings, Some(from), dispatcher) => {}
@@ -156,11 +156,11 @@ static ANY: LazyLock<Settings> = LazyLock::new(settings);
 static HTTP1: LazyLock<Settings> = LazyLock::new(|| settings().http1_only());
 
 /// Peeks at the first bytes of a connection; `None` when the client sends nothing in time.
-async fn heard(stream: &TcpStream) -> Option<&'static Settings> {
-    let mut begin = [0; 4];
-    let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut begin)).await.ok()?.ok()?;
+async fn detect_version(stream: &TcpStream) -> Option<&'static Settings> {
+    let mut prefix = [0; 4];
+    let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut prefix)).await.ok()?.ok()?;
     // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
-    Some(if length < begin.len() || begin == *b"PRI " { &ANY } else { &HTTP1 })
+    Some(if length < prefix.len() || prefix == *b"PRI " { &ANY } else { &HTTP1 })
 }
 
 fn settings() -> Settings {
@@ -185,23 +185,23 @@ async fn connection<S>(stream: S, settings: &'static Settings, source: Option<Ip
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let asked = Arc::new(AtomicBool::new(false));
+    let has_request = Arc::new(AtomicBool::new(false));
     let service = service_fn({
-        let asked = Arc::clone(&asked);
+        let has_request = Arc::clone(&has_request);
         move |request| {
-            asked.store(true, Ordering::Relaxed);
+            has_request.store(true, Ordering::Relaxed);
             let dispatcher = Arc::clone(&dispatcher);
             async move { Ok::<_, Infallible>(serve(request, source, &dispatcher).await) }
         }
     });
-    let serving = pin!(settings.serve_connection(TokioIo::new(AsTyped::new(stream)), service));
-    unless_silent(serving, || asked.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
+    let serving = pin!(settings.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
+    unless_silent(serving, || has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
 }
 
-type Endless = UnsyncBoxBody<Bytes, std::io::Error>;
-type Outgoing = Response<Either<Slices, Endless>>;
+type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
+type HttpResponse = Response<Either<SlicedBody, StreamedBody>>;
 
-async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &Arc<Dispatcher>) -> Outgoing {
+async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &Arc<Dispatcher>) -> HttpResponse {
     let facts = &dispatcher.handle.facts;
     let (head, body) = request.into_parts();
     let refuse = |reply| {
@@ -209,7 +209,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
         let path = head.uri.path();
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
-    if let Some(refused) = foreign(&head, dispatcher) {
+    if let Some(refused) = refuse_cross_site(&head, dispatcher) {
         return refuse(refused);
     }
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
@@ -285,7 +285,7 @@ async fn open(
     streamed: Option<Incoming>,
     reply: &mut Reply,
     dispatcher: &Arc<Dispatcher>,
-) -> Result<Endless, Reply> {
+) -> Result<StreamedBody, Reply> {
     let permits = dispatcher.quota.stream(&source)?;
     // The body owns this closure, and so holds the permits until the stream ends.
     let boxed = move |never: Infallible| {
@@ -296,18 +296,18 @@ async fn open(
         Source::Log { level, json, call } => {
             let lines = dispatcher.monitor.listen(level, json);
             lines
-                .map(|lines| Guarded::new(lines, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
-                .map_err(|crowded| Reply::text(429, crowded.to_string()))
+                .map(|lines| AuthorizedBody::new(lines, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+                .map_err(|error| Reply::text(429, error.to_string()))
         }
         Source::Figures(call) => {
-            let figures = Figures::follow(Arc::clone(&dispatcher.handle));
-            Ok(Guarded::new(figures, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+            let figures = MetricsStream::follow(Arc::clone(&dispatcher.handle));
+            Ok(AuthorizedBody::new(figures, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
         }
         Source::Watch(subscription) => {
             let events = watch::open(dispatcher, *subscription);
             events
                 .map(|events| events.map_err(boxed).boxed_unsync())
-                .map_err(|crowded| Reply::text(429, crowded.to_string()))
+                .map_err(|error| Reply::text(429, error.to_string()))
         }
         Source::Backup(consistency, token) => {
             let (saved, archive) = Box::pin(dispatcher.save(consistency, token.reveal())).await?;
@@ -343,8 +343,8 @@ async fn read(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply>
     }
     match tokio::time::timeout(BODY_TIMEOUT, whole(body, cap)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(BadBody::TooLong)) => Err(answer::too_large(cap + 1, kind, facts)),
-        Ok(Err(BadBody::Broken)) => Err(Reply::text(400, "the request's body is broken")),
+        Ok(Err(BodyError::TooLong)) => Err(answer::too_large(cap + 1, kind, facts)),
+        Ok(Err(BodyError::Broken)) => Err(Reply::text(400, "the request's body is broken")),
         Err(_late) => Err(Reply::text(408, "the request's body did not come in time")),
     }
 }
@@ -352,7 +352,7 @@ async fn read(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply>
 /// Reads on for a moment after a refusal: most clients read the answer only after they have sent everything, and would
 /// otherwise see a broken connection.
 async fn discard(mut body: Incoming) {
-    let some = async {
+    let drain = async {
         let mut left = DISCARD_MAX;
         while let Some(Ok(frame)) = body.frame().await {
             left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
@@ -361,7 +361,7 @@ async fn discard(mut body: Incoming) {
             }
         }
     };
-    let _ = tokio::time::timeout(DISCARD_TIME, some).await;
+    let _ = tokio::time::timeout(DISCARD_TIME, drain).await;
 }
 
 /// Whether `Accept-Encoding` names gzip without forbidding it (RFC 9110 §12.5.3).
@@ -374,7 +374,7 @@ fn wants_gzip(accepted: &str) -> bool {
 }
 
 /// Refuses a request that a page of another site makes through a browser.
-fn foreign(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
+fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
     let verifies = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
     if !verifies && !head.headers.contains_key(header::ORIGIN) {
         return None;
@@ -406,9 +406,9 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
         None => Params::default(),
     };
     for name in Params::HEADERS {
-        let said = text(HeaderName::from_static(name));
-        if !said.is_empty() {
-            params.push(name, said);
+        let value = text(HeaderName::from_static(name));
+        if !value.is_empty() {
+            params.push(name, value);
         }
     }
     Some(Call {
@@ -425,9 +425,9 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
     })
 }
 
-fn respond(reply: Reply, gzip: bool) -> Outgoing {
+fn respond(reply: Reply, gzip: bool) -> HttpResponse {
     let Reply { status, headers, body, stream: _ } = reply;
-    let mut response = Response::new(Either::Left(Slices::default()));
+    let mut response = Response::new(Either::Left(SlicedBody::default()));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.headers_mut().reserve(headers.len() + 2);
     for (name, value) in headers {

@@ -6,7 +6,7 @@
 //! resume. `http/watch/feed.rs` decides which events a client gets.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::driver::streams::{Crowded, Slot, Streams};
+use crate::driver::streams::{Slot, TooManyStreams, WatchStreams};
 use crate::os::clock;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
@@ -25,36 +25,36 @@ use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// Maximum number of queued answers for one stream.
-const ANSWERS_MAX: usize = 8;
+const QUEUE_MAX: usize = 8;
 /// Time between two looks at a watch that cannot be waited for.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The rest after an answer about the whole catalog: short enough for a change to be shown within a second.
-const REST: Duration = Duration::from_millis(500);
+const BROAD_INTERVAL: Duration = Duration::from_millis(500);
 /// Size of an answer for which a stream rests once more, and the maximum number of rests. A large answer takes much work to
 /// write and to compare.
-const BYTES_A_REST: usize = 1 << 20;
-const RESTS_MAX: usize = 20;
+const BYTES_PER_INTERVAL: usize = 1 << 20;
+const INTERVALS_MAX: usize = 20;
 /// How long a leader may take to say how the servers are.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without events after which a comment is sent.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// First pause after a failed read.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
-const RETRY: Backoff = Backoff::new(PAUSE_MIN, Duration::from_secs(30));
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const RETRY: Backoff = Backoff::new(BACKOFF_MIN, Duration::from_secs(30));
 
 /// What a task reports to the stream.
 #[derive(Debug)]
-enum News {
+enum WatchUpdate {
     Answer(usize, Reply),
     /// A watch cannot be read for now.
-    Trouble(String),
+    Unavailable(String),
 }
 
 /// Opens a stream.
-pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<Events, Crowded> {
+pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<EventStream, TooManyStreams> {
     let watches = subscription.watches.clone();
-    let slot = dispatcher.streams.enter(dispatcher.rng().number(), subscription)?;
-    let (sender, news) = mpsc::channel(ANSWERS_MAX);
+    let slot = dispatcher.streams.register(dispatcher.rng().number(), subscription)?;
+    let (sender, updates) = mpsc::channel(QUEUE_MAX);
     let mut tasks = JoinSet::new();
     for (number, watch) in watches.into_iter().enumerate() {
         let dispatcher = Arc::clone(dispatcher);
@@ -64,56 +64,56 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
             false => tasks.spawn(follow(dispatcher, number, watch, sender)),
         };
     }
-    let mut beat = tokio::time::interval(HEARTBEAT);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    Ok(Events { slot, streams: Arc::clone(&dispatcher.streams), news, beat, _tasks: tasks })
+    let mut heartbeat = tokio::time::interval(HEARTBEAT);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    Ok(EventStream { slot, streams: Arc::clone(&dispatcher.streams), updates, heartbeat, _tasks: tasks })
 }
 
 /// Waits for the next multiple of a span on the agent's clock: streams that rest all look again at the same moment, and share the
 /// answer.
-async fn rest(span: Duration) {
+async fn wait_for_tick(span: Duration) {
     tokio::time::sleep(clock::now().until_tick(span)).await;
 }
 
 /// Looks at a watch that cannot be waited for, as long as its stream is open.
-async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<News>) {
+async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
     let fresh = watch.fresh();
     let mut last = None;
     loop {
-        let Ok(room) = stream.reserve().await else { return };
+        let Ok(permit) = stream.reserve().await else { return };
         // A leader that does not answer must not hold up what the others know.
         let reply = match tokio::time::timeout(LEADER_TIMEOUT, dispatcher.serve(fresh.clone())).await {
             Ok(reply) if reply.status == 200 => reply,
             _ => dispatcher.serve(watch.read.clone()).await,
         };
-        let rests = (1 + reply.body.len() / BYTES_A_REST).min(RESTS_MAX);
+        let intervals = (1 + reply.body.len() / BYTES_PER_INTERVAL).min(INTERVALS_MAX);
         if reply.status != 200 {
             let why = String::from_utf8_lossy(&reply.body);
-            room.send(News::Trouble(format!("{}: {} {why}", watch.name, reply.status)));
+            permit.send(WatchUpdate::Unavailable(format!("{}: {} {why}", watch.name, reply.status)));
         } else if last.as_ref() != Some(&reply.body) {
             last = Some(reply.body.clone());
-            room.send(News::Answer(number, reply));
+            permit.send(WatchUpdate::Answer(number, reply));
         }
-        rest(POLL * rests as u32).await;
+        wait_for_tick(POLL_INTERVAL * intervals as u32).await;
     }
 }
 
 /// Reads a watch as long as its stream is open.
-async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<News>) {
+async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
     // What all servers must know at once is told by the leader, while there is one: another may lag.
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
     let mut backoff = RETRY;
     let secret = || dispatcher.speakers.secret_for(watch.read.secret());
     loop {
-        let Ok(room) = stream.reserve().await else { return };
-        let begun_with = secret();
+        let Ok(permit) = stream.reserve().await else { return };
+        let first_secret = secret();
         let mut index = match read(&dispatcher, &watch.read, None).await {
             Ok((index, reply)) => {
-                room.send(News::Answer(number, reply));
+                permit.send(WatchUpdate::Answer(number, reply));
                 index
             }
-            Err(trouble) => {
-                room.send(News::Trouble(format!("{}: {trouble}", watch.name)));
+            Err(error) => {
+                permit.send(WatchUpdate::Unavailable(format!("{}: {error}", watch.name)));
                 let delay = backoff.delay(&mut dispatcher.rng());
                 tokio::time::sleep(delay).await;
                 continue;
@@ -121,17 +121,17 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
         };
         backoff = RETRY;
         // Until the client reads too slowly, a read fails, or the agent speaks for it with another token, which may see other rows.
-        while secret() == begun_with {
-            let Ok((risen, reply)) = read(&dispatcher, &next, Some(index)).await else {
-                tokio::time::sleep(PAUSE_MIN).await;
+        while secret() == first_secret {
+            let Ok((new_index, reply)) = read(&dispatcher, &next, Some(index)).await else {
+                tokio::time::sleep(BACKOFF_MIN).await;
                 break;
             };
-            let Ok(room) = stream.try_reserve() else { break };
+            let Ok(permit) = stream.try_reserve() else { break };
             let size = reply.body.len();
-            room.send(News::Answer(number, reply));
-            index = risen;
+            permit.send(WatchUpdate::Answer(number, reply));
+            index = new_index;
             if watch.shape.is_broad() {
-                rest(REST * (1 + size / BYTES_A_REST).min(RESTS_MAX) as u32).await;
+                wait_for_tick(BROAD_INTERVAL * (1 + size / BYTES_PER_INTERVAL).min(INTERVALS_MAX) as u32).await;
             }
         }
     }
@@ -150,30 +150,30 @@ async fn read(dispatcher: &Dispatcher, call: &Call, index: Option<u64>) -> Resul
 
 /// The events of one stream, as the body of a response.
 #[derive(Debug)]
-pub struct Events {
+pub struct EventStream {
     slot: Slot,
-    streams: Arc<Streams>,
-    news: Receiver<News>,
-    beat: Interval,
+    streams: Arc<WatchStreams>,
+    updates: Receiver<WatchUpdate>,
+    heartbeat: Interval,
     _tasks: JoinSet<()>,
 }
 
-impl Drop for Events {
+impl Drop for EventStream {
     fn drop(&mut self) {
-        self.streams.leave(&self.slot);
+        self.streams.unregister(&self.slot);
     }
 }
 
-impl Events {
+impl EventStream {
     /// The text to send for it; `None` when another stream has taken over the feed.
-    fn say(&self, news: News) -> Option<String> {
+    fn format_update(&self, update: WatchUpdate) -> Option<String> {
         let mut slot = lock(&self.slot);
         let feed = slot.as_mut()?;
-        Some(match news {
-            News::Answer(watch, reply) => {
-                feed.answered(watch, &reply).unwrap_or_else(|strange| comment(&strange.to_string()))
+        Some(match update {
+            WatchUpdate::Answer(watch, reply) => {
+                feed.answered(watch, &reply).unwrap_or_else(|error| comment(&error.to_string()))
             }
-            News::Trouble(text) => comment(&text),
+            WatchUpdate::Unavailable(text) => comment(&text),
         })
     }
 }
@@ -182,7 +182,7 @@ fn comment(text: &str) -> String {
     format!(": {}\n\n", text.replace(['\n', '\r'], " "))
 }
 
-impl Body for Events {
+impl Body for EventStream {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -191,15 +191,15 @@ impl Body for Events {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         loop {
-            let text = match self.news.poll_recv(context) {
-                Poll::Ready(Some(news)) => match self.say(news) {
+            let text = match self.updates.poll_recv(context) {
+                Poll::Ready(Some(update)) => match self.format_update(update) {
                     Some(text) => text,
                     None => return Poll::Ready(None),
                 },
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => {
                     // The first tick comes at once, so that a client sees that it is connected.
-                    ready!(self.beat.poll_tick(context));
+                    ready!(self.heartbeat.poll_tick(context));
                     if lock(&self.slot).is_none() {
                         return Poll::Ready(None);
                     }
@@ -207,7 +207,7 @@ impl Body for Events {
                 }
             };
             if !text.is_empty() {
-                self.beat.reset();
+                self.heartbeat.reset();
                 return Poll::Ready(Some(Ok(Frame::data(text.into()))));
             }
         }

@@ -1,9 +1,9 @@
 //! Serves the calls of a batch.
 
 use super::{BODY_TIMEOUT, Connection};
-use crate::body::pieces::Pieces;
-use crate::body::slices::Slices;
-use crate::body::{BadBody, Frames, frame};
+use crate::body::channel::ChannelBody;
+use crate::body::slices::SlicedBody;
+use crate::body::{BodyError, FrameReader, frame};
 use crate::os::task;
 use crate::rpc::batch::CALLS_MAX;
 use bytes::Bytes;
@@ -18,21 +18,25 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// Returns the body of the response, once the first call is done.
-pub(super) async fn serve(body: Incoming, connection: &Arc<Connection>) -> Result<Either<Slices, Pieces>, PortError> {
+pub(super) async fn serve(
+    body: Incoming,
+    connection: &Arc<Connection>,
+) -> Result<Either<SlicedBody, ChannelBody>, PortError> {
     // It is taken first, since it also covers the memory of the requests.
-    let mut room = Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
-    let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BadBody::Broken))??;
-    drop(room.split(CALLS_MAX - requests.len()));
+    let mut permits =
+        Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
+    let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BodyError::Broken))??;
+    drop(permits.split(CALLS_MAX - requests.len()));
     let call = |(request, position)| respond(Arc::clone(connection), position, request);
     let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
-    let first = ready(&mut calls, &mut room).await.unwrap_or_default();
+    let first = ready(&mut calls, &mut permits).await.unwrap_or_default();
     if calls.is_empty() {
         return Ok(Either::Left(first.into()));
     }
     let (sender, queue) = mpsc::channel(CALLS_MAX);
     task::spawn(async move {
         let rest = async {
-            while let Some(frames) = ready(&mut calls, &mut room).await {
+            while let Some(frames) = ready(&mut calls, &mut permits).await {
                 let _ = sender.send(Ok(Some(frames))).await;
             }
             let _ = sender.send(Ok(None)).await;
@@ -42,15 +46,15 @@ pub(super) async fn serve(body: Incoming, connection: &Arc<Connection>) -> Resul
             () = sender.closed() => {}
         }
     });
-    Ok(Either::Right(Pieces::fed(queue).after(first)))
+    Ok(Either::Right(ChannelBody::fed(queue).after(first)))
 }
 
-async fn read(body: Incoming) -> Result<Vec<Bytes>, BadBody> {
-    let mut frames = Frames::new(body, MESSAGE_MAX);
+async fn read(body: Incoming) -> Result<Vec<Bytes>, BodyError> {
+    let mut frames = FrameReader::new(body, MESSAGE_MAX);
     let mut requests = Vec::new();
     while let Some(request) = frames.next().await? {
         if requests.len() == CALLS_MAX {
-            return Err(BadBody::TooLong);
+            return Err(BodyError::TooLong);
         }
         requests.push(request);
     }
@@ -67,20 +71,20 @@ async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> B
 /// Waits for a call, and returns the frames of all that are done. `None` if none is left.
 async fn ready(
     calls: &mut FuturesUnordered<impl Future<Output = Bytes>>,
-    room: &mut OwnedSemaphorePermit,
+    permits: &mut OwnedSemaphorePermit,
 ) -> Option<Bytes> {
     let open = calls.len();
     let mut frames = Vec::from(calls.next().await?);
     while let Some(frame) = calls.next().now_or_never().flatten() {
         frames.extend_from_slice(&frame);
     }
-    Some(Bytes::from_owner(Responses { frames, _room: room.split(open - calls.len()) }))
+    Some(Bytes::from_owner(Responses { frames, _permits: permits.split(open - calls.len()) }))
 }
 
 /// Keeps the room of its calls until it is sent, so that a client that does not read cannot pile up responses.
 struct Responses {
     frames: Vec<u8>,
-    _room: Option<OwnedSemaphorePermit>,
+    _permits: Option<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for Responses {
@@ -97,10 +101,10 @@ mod tests {
     #[tokio::test]
     async fn a_call_keeps_its_room_until_its_response_is_sent() {
         let batched = Arc::new(Semaphore::new(3));
-        let mut room = Arc::clone(&batched).try_acquire_many_owned(3).unwrap();
+        let mut permits = Arc::clone(&batched).try_acquire_many_owned(3).unwrap();
         let call = async |is_done| if is_done { Bytes::from_static(b"x") } else { std::future::pending().await };
         let mut calls = [true, false, true].into_iter().map(call).collect();
-        let frames = ready(&mut calls, &mut room).await.unwrap();
+        let frames = ready(&mut calls, &mut permits).await.unwrap();
         assert_eq!((&frames[..], batched.available_permits()), (&b"xx"[..], 0));
         drop(frames);
         assert_eq!(batched.available_permits(), 2);

@@ -1,8 +1,8 @@
 //! Serves `/follow`, the subscription of releases without `/subscribe/2`.
 
 use super::subscription::ServerEnd;
-use crate::body::BadBody;
-use crate::body::pieces::Pieces;
+use crate::body::BodyError;
+use crate::body::channel::ChannelBody;
 use crate::driver::dispatch::Dispatcher;
 use crate::os::task;
 use bytes::Bytes;
@@ -15,30 +15,30 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// Tells an agent what changes, for as long as it listens.
-pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
+pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<ChannelBody, BodyError> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
-    task::spawn(tell(stream, Arc::from(token), Arc::clone(dispatcher)));
+    task::spawn(send_changes(stream, Arc::from(token), Arc::clone(dispatcher)));
     Ok(response)
 }
 
-async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, dispatcher: Arc<Dispatcher>) {
+async fn send_changes(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, dispatcher: Arc<Dispatcher>) {
     let mut waits: JoinSet<Option<Bytes>> = JoinSet::new();
-    let mut beat = tokio::time::interval(BEAT);
+    let mut ticks = tokio::time::interval(BEAT);
     loop {
         let message = tokio::select! {
-            _ = beat.tick() => heard(&dispatcher),
-            Some(told) = waits.join_next() => match told {
+            _ = ticks.tick() => heartbeat(&dispatcher),
+            Some(changed) = waits.join_next() => match changed {
                 Ok(Some(message)) => message,
                 Ok(None) | Err(_) => return,
             },
-            part = stream.receive() => {
-                let Ok(part) = part else { return };
+            request = stream.receive() => {
+                let Ok(request) = request else { return };
                 if waits.len() >= WATCHES_MAX {
                     return;
                 }
                 let dispatcher = Arc::clone(&dispatcher);
                 let token = Arc::clone(&token);
-                waits.spawn(async move { views::changes(&*dispatcher, &part, &token).await });
+                waits.spawn(async move { views::changes(&*dispatcher, &request, &token).await });
                 continue;
             }
         };
@@ -49,7 +49,7 @@ async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, di
 }
 
 /// How long ago nothing was missing here.
-fn heard(dispatcher: &Dispatcher) -> Bytes {
+fn heartbeat(dispatcher: &Dispatcher) -> Bytes {
     let view = dispatcher.view();
     let ms = if view.caught_up { view.age(dispatcher.now()).as_millis() } else { u128::MAX };
     let ms = u64::try_from(ms).unwrap_or(u64::MAX);

@@ -4,17 +4,17 @@ mod batch;
 mod follow;
 mod subscription;
 
-use crate::body::pieces::Pieces;
-use crate::body::slices::Slices;
-use crate::body::{BadBody, Frames, frame, whole};
+use crate::body::channel::ChannelBody;
+use crate::body::slices::SlicedBody;
+use crate::body::{BodyError, FrameReader, frame, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::handle::mailbox::Lane;
 use crate::limits::pacing::{self, PacedBody, Pacer};
-use crate::net::silence::unless_silent;
+use crate::net::idle::unless_silent;
 use crate::net::{dial, listener};
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
-use crate::telemetry::meter::Event as Figure;
+use crate::telemetry::meter::Metric;
 use crate::tls::Tls;
 use crate::tls::session::{CHECK_INTERVAL, Session};
 use arc_swap::ArcSwapOption;
@@ -86,23 +86,23 @@ pub(super) struct Connection {
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     let mut stopping = dispatcher.handle.stopping.subscribe();
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         let (stream, _) = tokio::select! {
             client = listener::next_client(|| listener.accept()) => client,
             _ = stopping.changed() => return,
         };
         let stopping = stopping.clone();
-        dispatcher.handle.meter.count(Figure::RpcAccept, 1);
+        dispatcher.handle.meter.count(Metric::RpcAccept, 1);
         let dispatcher = Arc::clone(&dispatcher);
         let tls = Arc::clone(&tls);
         let bytes = Arc::clone(&bytes);
         task::spawn(async move {
             connection(stream, dispatcher, &tls, bytes, stopping).await;
-            drop(place);
+            drop(slot);
         });
     }
 }
@@ -134,7 +134,7 @@ async fn connection(
             let connection = Arc::clone(&connection);
             // Boxed, since hyper and tokio would each copy it several times.
             Box::pin(async move {
-                Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
+                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
             })
         }
     });
@@ -182,15 +182,15 @@ impl Connection {
     }
 
     /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: there is no room for it.
-    async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BadBody> {
+    async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BodyError> {
         let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
         let length = declared.unwrap_or(max).min(max);
         // Servers forward what they have counted, and callers without a certificate must not take the agents' room.
-        let counts = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
-        let permits = if counts { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
+        let is_counted = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
+        let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
         let _in_flight = self.dispatcher.handle.in_flight.subscribe();
-        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BadBody::Broken))??, permit)))
+        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BodyError::Broken))??, permit)))
     }
 
     async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
@@ -208,13 +208,13 @@ impl Connection {
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
         // Idle agents poll these, which would drown the metric.
         if !matches!(request, Unary::Registration | Unary::Status) {
-            self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
+            self.dispatcher.handle.meter.count(Metric::RpcRequest, 1);
         }
         port::serve(&*self.dispatcher, &self.caller, request, body).await
     }
 
     /// A response that names this server's leader.
-    fn with_leader(&self, body: Either<Slices, Pieces>) -> Answer {
+    fn with_leader(&self, body: Either<SlicedBody, ChannelBody>) -> PortResponse {
         let mut response = Response::new(Either::Left(body));
         let leader = self.dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
         if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
@@ -224,19 +224,19 @@ impl Connection {
     }
 }
 
-type Answer = Response<Either<Either<Slices, Pieces>, PacedBody>>;
+type PortResponse = Response<Either<Either<SlicedBody, ChannelBody>, PacedBody>>;
 
-fn streamed(body: Pieces) -> Answer {
+fn streamed(body: ChannelBody) -> PortResponse {
     Response::new(Either::Left(Either::Right(body)))
 }
 
-fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
-    let mut response = Response::new(Either::Left(Either::Left(Slices::from(body.into()))));
+fn reply(status: StatusCode, body: impl Into<Bytes>) -> PortResponse {
+    let mut response = Response::new(Either::Left(Either::Left(SlicedBody::from(body.into()))));
     *response.status_mut() = status;
     response
 }
 
-async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Result<Answer, PortError> {
+async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Result<PortResponse, PortError> {
     let Connection { dispatcher, caller, .. } = &**connection;
     let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
@@ -246,7 +246,7 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
     let body = request.into_body();
     Ok(match endpoint {
         Endpoint::Certificate => {
-            given(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+            enrolment_response(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
         }
         Endpoint::Settings => {
             Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
@@ -266,9 +266,9 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
             reply(StatusCode::OK, Paths::of_this_release())
         }
         Endpoint::RelaySave => {
-            let (asked, token, datacenter): (AskedToSave, String, String) =
+            let (request, token, datacenter): (AskedToSave, String, String) =
                 connection.message(body, MESSAGE_MAX).await?;
-            match Box::pin(dispatcher.save_remote(&datacenter, asked.consistency, &token)).await {
+            match Box::pin(dispatcher.save_remote(&datacenter, request.consistency, &token)).await {
                 Ok(backup) => archive(backup),
                 Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
             }
@@ -277,7 +277,7 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
             Response::new(Either::Right(connection.pacer.pace(connection.unary(request, body).await?.0)))
         }
         Endpoint::Unary(request) => {
-            connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))
+            connection.with_leader(Either::Left(SlicedBody(connection.unary(request, body).await?.0)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
@@ -298,13 +298,13 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
     })
 }
 
-impl From<BadBody> for PortError {
-    fn from(_: BadBody) -> Self {
+impl From<BodyError> for PortError {
+    fn from(_: BodyError) -> Self {
         Malformed.into()
     }
 }
 
-fn refusal(why: &PortError) -> Answer {
+fn refusal(why: &PortError) -> PortResponse {
     let status = match why {
         PortError::Path(_) => StatusCode::NOT_FOUND,
         PortError::Malformed(_) => StatusCode::BAD_REQUEST,
@@ -315,28 +315,28 @@ fn refusal(why: &PortError) -> Answer {
 }
 
 /// What an agent gets that is new, or why not.
-fn given<T: Into<Bytes>>(given: Result<T, NotEnrolled>) -> Answer {
-    match given {
-        Ok(given) => reply(StatusCode::OK, given),
+fn enrolment_response<T: Into<Bytes>>(result: Result<T, NotEnrolled>) -> PortResponse {
+    match result {
+        Ok(body) => reply(StatusCode::OK, body),
         Err(NotEnrolled::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
         Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
     }
 }
 
 /// Settings come from the leader, which may be another server.
-async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> Answer {
+async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> PortResponse {
     let key = dispatcher.handle.gossip_key.load_full();
-    let settings = enrol::settings_for(dispatcher, &asked, machine, key.as_deref()).await;
+    let settings = enrol::settings_for(dispatcher, &request, machine, key.as_deref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
-        (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !asked.passed => {
-            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..asked }, machine).await {
+        (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
+            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
                 Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
-                Err(Failed::NotSent | Failed::Lost) => given::<Bytes>(Err(Unserved::NoLeader.into())),
+                Err(Failed::NotSent | Failed::Lost) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
             }
         }
-        (settings, _) => given(settings),
+        (settings, _) => enrolment_response(settings),
     }
 }
 
@@ -344,14 +344,14 @@ fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
     frame(&rpc::encode(&head))
 }
 
-fn archive((saved, archive): (Saved, Pieces)) -> Answer {
+fn archive((saved, archive): (Saved, ChannelBody)) -> PortResponse {
     streamed(archive.after(backup_head(Ok(saved))))
 }
 
-async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {
+async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<PortResponse, PortError> {
     let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
-    let (asked, token) = port::with_token(&body, token)?;
-    Ok(match connection.dispatcher.save_forwarded(asked, &token).await {
+    let (request, token) = port::with_token(&body, token)?;
+    Ok(match connection.dispatcher.save_forwarded(request, &token).await {
         Ok(Ok(backup)) => archive(backup),
         Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
         Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
@@ -360,18 +360,19 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<An
 
 /// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
 /// knows this address, but means the server that had it before.
-async fn sender(frames: &mut Frames<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BadBody> {
-    let signature: Signature = rpc::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
-    if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BadBody::Broken) }
+async fn sender(frames: &mut FrameReader<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BodyError> {
+    let signature: Signature =
+        rpc::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+    if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BodyError::Broken) }
 }
 
-async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
-    let mut frames = Frames::new(body, ENVELOPE_MAX);
+async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<PortResponse, BodyError> {
+    let mut frames = FrameReader::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // A sender without a cluster has nothing to send. Once it joins one, it greets again.
-    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
     while let Some(bytes) = frames.next().await? {
-        let envelope = Envelope::decode(&bytes).or(Err(BadBody::Broken))?;
+        let envelope = Envelope::decode(&bytes).or(Err(BodyError::Broken))?;
         // A full lane drops the message: Raft repeats what matters.
         let _ =
             dispatcher.handle.mailbox.push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: None });
@@ -379,20 +380,20 @@ async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> 
     Ok(reply(StatusCode::OK, Bytes::new()))
 }
 
-async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
-    let mut frames = Frames::new(body, ENVELOPE_MAX);
+async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<PortResponse, BodyError> {
+    let mut frames = FrameReader::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // As above: a sender without a cluster has nothing to send.
-    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
-    let envelope = Envelope::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
+    let envelope = Envelope::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
         if let Err(damaged) = restore.feed(&chunk) {
             throttled!(warn, "a state sent by a peer is damaged: {damaged}");
-            return Err(BadBody::Broken);
+            return Err(BodyError::Broken);
         }
     }
-    let store = restore.finish().or(Err(BadBody::Broken))?;
+    let store = restore.finish().or(Err(BodyError::Broken))?;
     match dispatcher
         .handle
         .mailbox
@@ -403,7 +404,7 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Resu
     }
 }
 
-async fn bootstrap(body: Incoming, connection: &Connection) -> Result<Answer, PortError> {
+async fn bootstrap(body: Incoming, connection: &Connection) -> Result<PortResponse, PortError> {
     let (body, _permit) = connection.read(body, 1 << 20).await?.ok_or(Unserved::Busy)?;
     let message = BootstrapMessage::decode(&body).ok_or(Malformed)?;
     let _ = connection.dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });

@@ -1,7 +1,7 @@
 //! The server's end of a subscription.
 
-use crate::body::pieces::{Piece, Pieces};
-use crate::body::{BadBody, Frames, frame};
+use crate::body::channel::{ChannelBody, Chunk};
+use crate::body::{BodyError, FrameReader, frame};
 use crate::driver::dispatch::Dispatcher;
 use crate::os::task;
 use crate::rpc::subscription::QUEUE;
@@ -19,17 +19,17 @@ use tokio::sync::mpsc::{self, Sender};
 const REQUEST_MAX: usize = 1100;
 
 pub(super) struct ServerEnd {
-    requests: Frames<Incoming>,
-    responses: Sender<Piece>,
+    requests: FrameReader<Incoming>,
+    responses: Sender<Chunk>,
 }
 
 impl ServerEnd {
     /// Returns the stream, the client's token, and the body of the response.
-    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, Pieces), BadBody> {
-        let mut requests = Frames::new(body, REQUEST_MAX);
-        let token = rpc::decode(&requests.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, ChannelBody), BodyError> {
+        let mut requests = FrameReader::new(body, REQUEST_MAX);
+        let token = rpc::decode(&requests.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
         let (responses, queue) = mpsc::channel(QUEUE);
-        Ok((Self { requests, responses }, token, Pieces::fed(queue)))
+        Ok((Self { requests, responses }, token, ChannelBody::fed(queue)))
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn serve(
     format: views::Format,
     heartbeat: impl Fn(&View) -> Content + Send + 'static,
     dispatcher: &Arc<Dispatcher>,
-) -> Result<Pieces, BadBody> {
+) -> Result<ChannelBody, BodyError> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     let dispatcher = Arc::clone(dispatcher);
     // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.

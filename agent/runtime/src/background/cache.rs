@@ -28,9 +28,9 @@ fn path(dir: &Path) -> PathBuf {
 pub fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Ok(bytes) = std::fs::read(path(dir)) else { return };
-    let mut parts = dispatcher.followed.lock();
-    parts.heed(&dispatcher.speakers.secret_for_dns());
-    if parts.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
+    let mut entries = dispatcher.followed.lock();
+    entries.heed(&dispatcher.speakers.secret_for_dns());
+    if entries.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
         tracing::warn!("{} is damaged and ignored: the client cache starts empty", path(dir).display());
     }
 }

@@ -2,7 +2,7 @@
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
 use super::dispatch::Dispatcher;
-use super::gossip::{self, Answers, Pool};
+use super::gossip::{self, PendingResponses, Pool};
 use super::hub::Hub;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
@@ -11,10 +11,10 @@ use crate::os::{clock, task};
 use crate::probe::Prober;
 use crate::rpc::claims;
 use crate::rpc::client::Client;
-use crate::storage::files::Files;
 use crate::storage::peers::Peers;
+use crate::storage::writer::LocalWriter;
 use crate::storage::{duplicate, hold, keyring};
-use crate::telemetry::meter::Event as Figure;
+use crate::telemetry::meter::Metric;
 use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
@@ -42,27 +42,27 @@ use tokio::sync::mpsc::UnboundedSender;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that an agent's effects need.
-pub struct World {
+pub struct EffectRunner {
     pub handle: Arc<Handle>,
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,
     pub dispatcher: Arc<Dispatcher>,
     pub packets: UdpSocket,
-    pub answers: Arc<Answers>,
+    pub answers: Arc<PendingResponses>,
     pub prober: Prober,
     /// Absent on client agents.
     pub disk: Option<Sender<Job>>,
-    pub files: Files,
+    pub files: LocalWriter,
     pub endings: UnboundedSender<Ending>,
     pub peers: Vec<SocketAddr>,
 }
 
-impl World {
+impl EffectRunner {
     pub fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Packet { to, bytes } => {
                 net::gossip::send(&self.packets, &bytes, to);
-                self.handle.meter.count(Figure::UdpSent, bytes.len());
+                self.handle.meter.count(Metric::UdpSent, bytes.len());
             }
             Effect::Dial { to, dial, body } => {
                 task::spawn(gossip::dial(to, dial, body, Arc::clone(&self.handle)));
@@ -112,14 +112,14 @@ impl World {
                 });
             }
             Effect::StopProbe { run } => self.prober.stop(run),
-            Effect::KeepKeys(keys) => self.keep_keys(&keys),
+            Effect::KeepKeys(keys) => self.persist_keys(&keys),
             Effect::Persist { ticket, writes } => self.files.persist(ticket, writes),
             Effect::Publish { view, touched } => self.publish(view, touched),
             Effect::PublishLocal(local) => self.publish_local(local),
             Effect::Answer { ticket, answer } => self.handle.answer(ticket, answer),
             Effect::Fetch { ticket, known } => self.fetch(ticket, known),
             Effect::Push { ticket, command, credential } => self.push(ticket, command, credential),
-            Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
+            Effect::Told { after } => self.handle.meter.took(Metric::ToCatalog, after),
             Effect::Conditions(found) => {
                 self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
             }
@@ -140,7 +140,7 @@ impl World {
                 let own = &self.handle.facts.config.datacenter;
                 if self.dispatcher.state.federation().publish(Arc::clone(&view), own, clock::now()) {
                     self.handle.leadership.send_modify(|changes| *changes += 1);
-                    self.files.keep_wan_peers(view.remote_servers(own).cloned().collect());
+                    self.files.persist_wan_peers(view.remote_servers(own).cloned().collect());
                 }
             }
         }
@@ -189,9 +189,9 @@ impl World {
             self.handle.leadership.send_modify(|changes| *changes += 1);
         }
         if view.leading && !old.leading {
-            self.handle.meter.count(Figure::StateLeader, 1);
+            self.handle.meter.count(Metric::StateLeader, 1);
         } else if !view.leading && view.leader.is_some() && view.leader != old.leader {
-            self.handle.meter.count(Figure::StateFollower, 1);
+            self.handle.meter.count(Metric::StateFollower, 1);
         }
         if old.caught_up && old.store.feature_level() < view.store.feature_level() {
             tracing::info!("the cluster has reached feature level {}", view.store.feature_level());
@@ -209,7 +209,7 @@ impl World {
         let before = self.handle.local.load_full();
         let other_members = !Arc::ptr_eq(&before.members, &local.members);
         if other_members {
-            self.keep_peers(&local);
+            self.persist_peers(&local);
         }
         if hub::is_news_of_own(&before, &local) {
             self.hub.told(Arc::clone(&local));
@@ -222,7 +222,7 @@ impl World {
 
     /// Shows and stores the keys of gossip, before the change is answered. If they cannot be written, the change counts until the
     /// next start, and the log says so.
-    fn keep_keys(&self, keys: &[Key]) {
+    fn persist_keys(&self, keys: &[Key]) {
         self.handle.gossip_key.store(keys.first().cloned().map(Arc::new));
         let config = &self.handle.facts.config;
         if let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file)
@@ -245,36 +245,36 @@ impl World {
     }
 
     /// Stores the addresses of the members, for the next start.
-    fn keep_peers(&mut self, local: &LocalView) {
+    fn persist_peers(&mut self, local: &LocalView) {
         let peers = join::peers(&local.members, self.handle.facts.node_id);
         if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
             let servers = self.dispatcher.state.servers();
             let history = servers.history().clone();
-            self.files.keep_cluster(Peers { lineage: servers.lineage(), addresses: peers, history });
+            self.files.persist_cluster(Peers { lineage: servers.lineage(), addresses: peers, history });
         }
     }
 
     fn push(&self, ticket: SyncTicket, command: Command, credential: Credential) {
         let dispatcher = Arc::clone(&self.dispatcher);
         task::spawn(async move {
-            let tell = |event| {
+            let send = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
             let token = dispatcher.speakers.credential(&credential);
-            let result = authorize::submit(&*dispatcher, command, By::Token(&token), || tell(Event::Held)).await;
-            tell(Event::Pushed { ticket, result });
+            let result = authorize::submit(&*dispatcher, command, By::Token(&token), || send(Event::Held)).await;
+            send(Event::Pushed { ticket, result });
         });
     }
 
     fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {
         let dispatcher = Arc::clone(&self.dispatcher);
         task::spawn(async move {
-            let tell = |event| {
+            let send = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
-            let rows = rows::own_rows(&*dispatcher, known, || tell(Event::Held)).await;
-            tell(Event::Fetched { ticket, rows });
+            let rows = rows::own_rows(&*dispatcher, known, || send(Event::Held)).await;
+            send(Event::Fetched { ticket, rows });
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Bodies that a thread writes or reads while they are transferred: the bridge between blocking code and hyper, with a
 //! bounded queue in between.
 
-use super::{BadBody, Frames};
+use super::{BodyError, FrameReader};
 use crate::os::task;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
@@ -18,63 +18,63 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 /// Maximum number of queued pieces.
 const QUEUE: usize = 8;
 /// Size of the pieces in which written bytes are sent.
-const PIECE: usize = 64 << 10;
+const CHUNK_SIZE: usize = 64 << 10;
 /// Maximum time without progress before a body is given up.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `None` marks the end. A queue that closes without it was cut off.
-pub type Piece = io::Result<Option<Bytes>>;
+pub type Chunk = io::Result<Option<Bytes>>;
 
 /// A body fed from a queue. If its source fails, it ends with an error, which closes the connection.
 #[derive(Debug)]
-pub struct Pieces {
+pub struct ChannelBody {
     first: Option<Bytes>,
-    queue: Receiver<Piece>,
-    _seat: Option<OwnedSemaphorePermit>,
+    queue: Receiver<Chunk>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Pieces {
+impl ChannelBody {
     /// A body of everything that `write` writes, on its own thread.
     pub fn written(write: impl FnOnce(&mut Writer) -> io::Result<()> + Send + 'static) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {
-            let mut writer = Writer { sender, buffer: Vec::with_capacity(PIECE), runtime };
+            let mut writer = Writer { sender, buffer: Vec::with_capacity(CHUNK_SIZE), runtime };
             let end = write(&mut writer).and_then(|()| writer.flush()).map(|()| None);
             // The receiver may be gone.
             let _ = writer.send(end);
         });
-        Self { first: None, queue, _seat: None }
+        Self { first: None, queue, _permit: None }
     }
 
     /// A body of what comes through this queue.
-    pub const fn fed(queue: Receiver<Piece>) -> Self {
-        Self { first: None, queue, _seat: None }
+    pub const fn fed(queue: Receiver<Chunk>) -> Self {
+        Self { first: None, queue, _permit: None }
     }
 
     /// A body of everything that follows the frames of another one.
-    pub fn relayed(mut frames: Frames<Incoming>) -> Self {
+    pub fn relayed(mut frames: FrameReader<Incoming>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
         task::spawn(async move {
             loop {
-                let piece = match tokio::time::timeout(SILENCE, frames.rest()).await {
-                    Ok(Ok(piece)) => Ok(piece),
-                    Ok(Err(BadBody::Broken | BadBody::TooLong)) => Err(io::ErrorKind::UnexpectedEof.into()),
+                let chunk = match tokio::time::timeout(IDLE_TIMEOUT, frames.rest()).await {
+                    Ok(Ok(chunk)) => Ok(chunk),
+                    Ok(Err(BodyError::Broken | BodyError::TooLong)) => Err(io::ErrorKind::UnexpectedEof.into()),
                     Err(_) => Err(io::ErrorKind::TimedOut.into()),
                 };
-                let last = !matches!(piece, Ok(Some(_)));
-                if sender.send(piece).await.is_err() || last {
+                let last = !matches!(chunk, Ok(Some(_)));
+                if sender.send(chunk).await.is_err() || last {
                     return;
                 }
             }
         });
-        Self { first: None, queue, _seat: None }
+        Self { first: None, queue, _permit: None }
     }
 
     /// The same body, holding a permit until it is dropped.
     #[must_use]
-    pub fn seated(self, seat: OwnedSemaphorePermit) -> Self {
-        Self { _seat: Some(seat), ..self }
+    pub fn seated(self, permit: OwnedSemaphorePermit) -> Self {
+        Self { _permit: Some(permit), ..self }
     }
 
     /// The same body with something in front.
@@ -84,7 +84,7 @@ impl Pieces {
     }
 }
 
-impl Body for Pieces {
+impl Body for ChannelBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -94,14 +94,14 @@ impl Body for Pieces {
         }
         self.queue
             .poll_recv(context)
-            .map(|piece| piece.unwrap_or_else(broken_off).map(|piece| piece.map(Frame::data)).transpose())
+            .map(|chunk| chunk.unwrap_or_else(truncated).map(|chunk| chunk.map(Frame::data)).transpose())
     }
 }
 
 /// Writes into a body.
 #[derive(Debug)]
 pub struct Writer {
-    sender: Sender<Piece>,
+    sender: Sender<Chunk>,
     buffer: Vec<u8>,
     runtime: Handle,
 }
@@ -109,7 +109,7 @@ pub struct Writer {
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() >= PIECE {
+        if self.buffer.len() >= CHUNK_SIZE {
             self.flush()?;
         }
         Ok(bytes.len())
@@ -119,15 +119,15 @@ impl Write for Writer {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let piece = std::mem::replace(&mut self.buffer, Vec::with_capacity(PIECE));
-        self.send(Ok(Some(piece.into())))
+        let chunk = std::mem::replace(&mut self.buffer, Vec::with_capacity(CHUNK_SIZE));
+        self.send(Ok(Some(chunk.into())))
     }
 }
 
 impl Writer {
     /// A client that stops reading must not block a thread for ever.
-    fn send(&self, piece: Piece) -> io::Result<()> {
-        match self.runtime.block_on(self.sender.send_timeout(piece, SILENCE)) {
+    fn send(&self, chunk: Chunk) -> io::Result<()> {
+        match self.runtime.block_on(self.sender.send_timeout(chunk, IDLE_TIMEOUT)) {
             Ok(()) => Ok(()),
             Err(SendTimeoutError::Timeout(_)) => Err(io::ErrorKind::TimedOut.into()),
             Err(SendTimeoutError::Closed(_)) => Err(io::ErrorKind::BrokenPipe.into()),
@@ -135,7 +135,7 @@ impl Writer {
     }
 }
 
-fn broken_off() -> Piece {
+fn truncated() -> Chunk {
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
@@ -149,27 +149,27 @@ pub async fn read<T: Send + 'static>(
     take: impl FnOnce(Reader) -> T + Send + 'static,
 ) -> io::Result<T> {
     let (sender, queue) = mpsc::channel(QUEUE);
-    let taken = tokio::task::spawn_blocking(move || take(Reader { queue, piece: Bytes::new(), ended: false }));
+    let result = tokio::task::spawn_blocking(move || take(Reader { queue, chunk: Bytes::new(), ended: false }));
     task::spawn(feed(body, max, sender));
-    taken.await.map_err(io::Error::other)
+    result.await.map_err(io::Error::other)
 }
 
-async fn feed(mut body: Incoming, max: u64, sender: Sender<Piece>) {
-    let mut left = max;
+async fn feed(mut body: Incoming, max: u64, sender: Sender<Chunk>) {
+    let mut remaining = max;
     loop {
-        let piece = match tokio::time::timeout(SILENCE, body.frame()).await {
+        let chunk = match tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await {
             Ok(None) => Ok(None),
             Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
             Ok(Some(Err(error))) => Err(io::Error::other(error)),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
-        let piece = piece.and_then(|piece| {
-            let len = piece.as_ref().map_or(0, Bytes::len) as u64;
-            left = left.checked_sub(len).ok_or(io::ErrorKind::FileTooLarge)?;
-            Ok(piece)
+        let chunk = chunk.and_then(|chunk| {
+            let len = chunk.as_ref().map_or(0, Bytes::len) as u64;
+            remaining = remaining.checked_sub(len).ok_or(io::ErrorKind::FileTooLarge)?;
+            Ok(chunk)
         });
-        let last = !matches!(piece, Ok(Some(_)));
-        if sender.send(piece).await.is_err() || last {
+        let last = !matches!(chunk, Ok(Some(_)));
+        if sender.send(chunk).await.is_err() || last {
             return;
         }
     }
@@ -178,27 +178,27 @@ async fn feed(mut body: Incoming, max: u64, sender: Sender<Piece>) {
 /// Reads a body as it arrives.
 #[derive(Debug)]
 pub struct Reader {
-    queue: Receiver<Piece>,
-    piece: Bytes,
+    queue: Receiver<Chunk>,
+    chunk: Bytes,
     ended: bool,
 }
 
 impl Read for Reader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
+        while self.chunk.is_empty() {
             if self.ended {
                 return Ok(0);
             }
-            match self.queue.blocking_recv().unwrap_or_else(broken_off)? {
+            match self.queue.blocking_recv().unwrap_or_else(truncated)? {
                 None => {
                     self.ended = true;
                     return Ok(0);
                 }
-                Some(piece) => self.piece = piece,
+                Some(chunk) => self.chunk = chunk,
             }
         }
-        let len = self.piece.len().min(into.len());
-        self.piece.copy_to_slice(&mut into[..len]);
+        let len = self.chunk.len().min(into.len());
+        self.chunk.copy_to_slice(&mut into[..len]);
         Ok(len)
     }
 }
@@ -209,15 +209,16 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_thread_writes_comes_whole_or_not_at_all() {
-        let written = Pieces::written(|writer| (0..100_000u32).try_for_each(|n| writer.write_all(&n.to_be_bytes())));
+        let written =
+            ChannelBody::written(|writer| (0..100_000u32).try_for_each(|n| writer.write_all(&n.to_be_bytes())));
         let whole = written.after(Bytes::from_static(b"head")).collect().await.expect("whole").to_bytes();
         assert_eq!(whole.len(), 400_004);
         assert_eq!((&whole[..4], &whole[400_000..]), (&b"head"[..], &99_999u32.to_be_bytes()[..]));
 
         let failed =
-            Pieces::written(|writer| writer.write_all(b"half").and_then(|()| Err(io::ErrorKind::Other.into())));
+            ChannelBody::written(|writer| writer.write_all(b"half").and_then(|()| Err(io::ErrorKind::Other.into())));
         assert!(failed.collect().await.is_err());
-        let panicked = Pieces::written(|_| panic!("a bug of the writer"));
+        let panicked = ChannelBody::written(|_| panic!("a bug of the writer"));
         assert!(panicked.collect().await.is_err());
     }
 }

@@ -15,29 +15,29 @@ use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// How often the stream checks whether an interval has ended.
-const GLANCE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The stream for one client, as the body of a response.
 #[derive(Debug)]
-pub struct Figures {
+pub struct MetricsStream {
     handle: Arc<Handle>,
-    beat: Interval,
+    ticks: Interval,
     /// When the interval that was sent last began.
-    told: Option<u64>,
+    last_sent: Option<u64>,
 }
 
-impl Figures {
+impl MetricsStream {
     pub fn follow(handle: Arc<Handle>) -> Self {
-        let mut beat = tokio::time::interval(GLANCE);
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { handle, beat, told: None }
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { handle, ticks, last_sent: None }
     }
 
     /// The last complete interval, unless it was sent already.
-    fn news(&mut self) -> Option<Vec<u8>> {
+    fn next_report(&mut self) -> Option<Vec<u8>> {
         let handle = &*self.handle;
-        let begun = handle.meter.complete().filter(|begun| self.told != Some(*begun))?;
-        self.told = Some(begun);
+        let begun = handle.meter.complete().filter(|begun| self.last_sent != Some(*begun))?;
+        self.last_sent = Some(begun);
         let report = handle.survey(|context| handle.meter.interval(context));
         Some(wire::shown(&wire::Metrics::of(&report, &handle.telemetry.load()), true))
     }
@@ -48,7 +48,7 @@ pub fn dump(handle: &Handle) -> String {
     wire::dump(&handle.survey(|context| handle.meter.interval(context)), &handle.telemetry.load())
 }
 
-impl Body for Figures {
+impl Body for MetricsStream {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -57,8 +57,8 @@ impl Body for Figures {
         context: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         loop {
-            ready!(self.beat.poll_tick(context));
-            if let Some(text) = self.news() {
+            ready!(self.ticks.poll_tick(context));
+            if let Some(text) = self.next_report() {
                 return Poll::Ready(Some(Ok(Frame::data(text.into()))));
             }
         }
@@ -68,7 +68,7 @@ impl Body for Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::meter::Event;
+    use crate::telemetry::meter::Metric;
     use crate::test_facts;
     use http_body_util::BodyExt as _;
     use lictor_core::view::LocalView;
@@ -77,10 +77,10 @@ mod tests {
     #[tokio::test]
     async fn each_complete_interval_is_told_once() {
         let handle = Arc::new(Handle::new(Arc::new(test_facts()), Arc::new(LocalView::default())));
-        let mut figures = Figures::follow(Arc::clone(&handle));
-        assert_eq!(figures.news(), None, "the first interval is not over");
+        let mut figures = MetricsStream::follow(Arc::clone(&handle));
+        assert_eq!(figures.next_report(), None, "the first interval is not over");
         for (end, bytes) in [(10_000, 100.0), (20_000, 50.0)] {
-            handle.meter.count(Event::UdpSent, bytes as usize);
+            handle.meter.count(Metric::UdpSent, bytes as usize);
             handle.meter.turn(end);
             let frame = figures.frame().await.expect("it has no end").expect("it cannot fail");
             let text = frame.into_data().expect("no trailers");
@@ -89,7 +89,7 @@ mod tests {
             let counters = object["Counters"].as_array().expect("a list");
             let sent = counters.iter().find(|row| row["Name"] == "consul.memberlist.udp.sent").expect("a row");
             assert_eq!(sent["Sum"], bytes);
-            assert_eq!(figures.news(), None, "told");
+            assert_eq!(figures.next_report(), None, "told");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What TLS is made of, and what is made of it for each kind of port.
 
 use super::cluster::ClusterTrust;
-use super::files::{Found, Own, TlsError, expires_soon};
+use super::files::{OwnCertificate, PortFiles, TlsError, expires_soon};
 use lictor_api::ca::agents::validity;
 use lictor_api::ca::identity::Identity;
 use lictor_api::http::wire::rfc3339;
@@ -21,13 +21,13 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
 
 /// What there is of TLS at the moment.
-pub(super) struct Faces {
+pub(super) struct TlsContexts {
     /// `None` without a certificate.
     pub(super) https: Option<TlsAcceptor>,
     pub(super) rpc: Option<TlsAcceptor>,
     pub(super) grpc: Option<TlsAcceptor>,
     /// `None`: without TLS.
-    pub(super) to_servers: Option<ToServers>,
+    pub(super) connectors: Option<ServerConnectors>,
     /// `None` without `verify_incoming`.
     pub(super) https_clients: Option<ClientVerifier>,
     pub(super) rpc_clients: Option<ClientVerifier>,
@@ -35,12 +35,12 @@ pub(super) struct Faces {
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
-    pub(super) ends: Option<u64>,
+    pub(super) earliest_expiry: Option<u64>,
 }
 
 /// How far the other end of a connection is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trusted {
+pub struct PeerTrust {
     /// What is said cannot be read on its way.
     pub is_secret: bool,
     /// It may speak for agents.
@@ -49,7 +49,7 @@ pub struct Trusted {
     pub as_server: bool,
 }
 
-impl Faces {
+impl TlsContexts {
     /// As [`Self::server_name`], in another datacenter. `None` also if that makes no valid name.
     pub(super) fn server_name_in(&self, datacenter: &str) -> Option<ServerName<'static>> {
         let own = self.server_name.as_ref()?.to_str();
@@ -76,46 +76,46 @@ impl Faces {
 }
 
 /// How servers are reached.
-pub(super) struct ToServers {
+pub(super) struct ServerConnectors {
     /// With the agent's certificate, if it has one.
-    pub(super) named: TlsConnector,
+    pub(super) with_certificate: TlsConnector,
     /// For enrolment: without a certificate, and always verified.
-    pub(super) unnamed: TlsConnector,
+    pub(super) for_enrolment: TlsConnector,
     /// Whether a server without TLS is left alone.
     pub(super) required: bool,
 }
 
 /// The settings, the files that they name, and what came from servers.
 #[derive(Clone)]
-pub(super) struct Parts {
+pub(super) struct TlsMaterial {
     config: TlsConfig,
-    https: Found,
-    rpc: Found,
+    https: PortFiles,
+    rpc: PortFiles,
     /// `None` until `tls.grpc` has been read.
-    pub(super) grpc: Option<(TlsFace, Found)>,
+    pub(super) grpc: Option<(TlsFace, PortFiles)>,
     /// The roots of the cluster's own authority, where it signs for agents.
     pub(super) roots: Vec<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
-    pub(super) given: Option<Own>,
+    pub(super) issued: Option<OwnCertificate>,
 }
 
-impl Parts {
+impl TlsMaterial {
     pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
-        if let Some(lacking) = &config.incomplete {
-            return Err(TlsError::Incomplete(lacking.clone()));
+        if let Some(reason) = &config.incomplete {
+            return Err(TlsError::Incomplete(reason.clone()));
         }
-        let https = Found::read(&config.https)?;
-        let rpc = Found::read(&config.rpc)?;
-        Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), given: None })
+        let https = PortFiles::read(&config.https)?;
+        let rpc = PortFiles::read(&config.rpc)?;
+        Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), issued: None })
     }
 
     /// The certificates that the agent shows.
-    fn shown(&self) -> impl Iterator<Item = &Own> {
-        [&self.https, &self.rpc].into_iter().filter_map(|found| self.own(found))
+    fn presented(&self) -> impl Iterator<Item = &OwnCertificate> {
+        [&self.https, &self.rpc].into_iter().filter_map(|files| self.own(files))
     }
 
-    fn own<'a>(&'a self, found: &'a Found) -> Option<&'a Own> {
-        found.own.as_ref().or(self.given.as_ref())
+    fn own<'a>(&'a self, files: &'a PortFiles) -> Option<&'a OwnCertificate> {
+        files.own.as_ref().or(self.issued.as_ref())
     }
 
     /// The authorities that servers are verified by, and the certificate that they are shown.
@@ -126,24 +126,24 @@ impl Parts {
 
     /// The certificates that others do not accept at this time.
     pub(super) fn invalid(&self, unix_s: u64) -> impl Iterator<Item = TlsError> {
-        self.shown().filter_map(move |own| own.invalid(unix_s))
+        self.presented().filter_map(move |own| own.invalid(unix_s))
     }
 
     /// The defects for which peers will refuse the certificates in files.
     pub(super) fn defects(&self, unix_s: u64) -> Vec<TlsError> {
         let mut defects: Vec<_> =
-            [&self.https, &self.rpc].into_iter().filter_map(|found| found.defect(unix_s)).collect();
+            [&self.https, &self.rpc].into_iter().filter_map(|files| files.defect(unix_s)).collect();
         defects.dedup_by_key(|one| one.to_string());
         defects
     }
 
     /// The certificates in files that are about to expire.
-    pub(super) fn waning(&self, unix_s: u64) -> Vec<TlsError> {
-        let files = [&self.https, &self.rpc].into_iter().filter_map(|found| found.own.as_ref());
-        let mut waning: Vec<TlsError> = files.filter_map(|own| own.waning(unix_s)).collect();
+    pub(super) fn expiring(&self, unix_s: u64) -> Vec<TlsError> {
+        let files = [&self.https, &self.rpc].into_iter().filter_map(|files| files.own.as_ref());
+        let mut expiring: Vec<TlsError> = files.filter_map(|own| own.expiring(unix_s)).collect();
         // Both are often the same file.
-        waning.dedup_by_key(|one| one.to_string());
-        waning
+        expiring.dedup_by_key(|one| one.to_string());
+        expiring
     }
 
     /// The end of the CA for agents, if it is near. During a rotation there are several, and the last one counts.
@@ -159,13 +159,13 @@ impl Parts {
     /// Only the certificates that are not among the old ones.
     pub(super) fn without(&self, old: &Self) -> Self {
         let mut new = self.clone();
-        for found in [&mut new.https, &mut new.rpc] {
-            found.own.take_if(|own| old.shown().any(|old| old.key.cert == own.key.cert));
+        for files in [&mut new.https, &mut new.rpc] {
+            files.own.take_if(|own| old.presented().any(|old| old.key.cert == own.key.cert));
         }
         new
     }
 
-    pub(super) fn faces(&self) -> Result<Faces, TlsError> {
+    pub(super) fn contexts(&self) -> Result<TlsContexts, TlsError> {
         let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
         let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
         // An agent without a certificate is told so, or asks for one.
@@ -175,19 +175,19 @@ impl Parts {
             Arc::new(ClusterTrust { configured, extended })
         });
         let grpc_clients = match &self.grpc {
-            Some((face, found)) => client_verifier(face, &found.authorities, false)?,
+            Some((port_config, files)) => client_verifier(port_config, &files.authorities, false)?,
             None => None,
         };
-        Ok(Faces {
+        Ok(TlsContexts {
             grpc: self.grpc(grpc_clients.clone())?,
             grpc_clients,
             https: self.https(https_clients.clone())?,
             rpc: self.rpc(rpc_clients.clone())?,
-            to_servers: self.to_servers(server_name.is_some())?,
+            connectors: self.connectors(server_name.is_some())?,
             https_clients,
             rpc_clients,
             server_name,
-            ends: self.shown().map(|own| own.not_after).min(),
+            earliest_expiry: self.presented().map(|own| own.not_after).min(),
         })
     }
 
@@ -200,9 +200,9 @@ impl Parts {
     }
 
     fn grpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
-        let Some((face, found)) = &self.grpc else { return Ok(None) };
-        let Some(own) = self.own(found) else { return Ok(None) };
-        let mut server = server(face, own, clients)?;
+        let Some((port_config, files)) = &self.grpc else { return Ok(None) };
+        let Some(own) = self.own(files) else { return Ok(None) };
+        let mut server = server(port_config, own, clients)?;
         server.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(server))))
     }
@@ -212,13 +212,13 @@ impl Parts {
         Ok(Some(TlsAcceptor::from(Arc::new(server(&self.config.rpc, own, clients)?))))
     }
 
-    fn to_servers(&self, verify_name: bool) -> Result<Option<ToServers>, TlsError> {
-        let face = &self.config.rpc;
+    fn connectors(&self, verify_name: bool) -> Result<Option<ServerConnectors>, TlsError> {
+        let port_config = &self.config.rpc;
         let required = self.config.verify_outgoing || self.config.auto_encrypt.take;
-        if !face.has_authorities() && !self.config.auto_encrypt.take {
+        if !port_config.has_authorities() && !self.config.auto_encrypt.take {
             return Ok(None);
         }
-        let provider = Arc::new(provider(face));
+        let provider = Arc::new(provider(port_config));
         let client = |verified| {
             let verifier = Arc::new(match (verified, verify_name) {
                 (true, true) => ServerTrust::Named(TrustStore::new(&self.rpc.authorities)),
@@ -226,44 +226,57 @@ impl Parts {
                 (false, _) => ServerTrust::Anyone,
             });
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-            let builder = builder.with_protocol_versions(&versions(face)).map_err(unusable(face))?;
+            let builder = builder.with_protocol_versions(&versions(port_config)).map_err(unusable(port_config))?;
             Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
         };
-        let unnamed = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
-        let named = TlsConnector::from(Arc::new(match self.as_client().1 {
+        let for_enrolment = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
+        let with_certificate = TlsConnector::from(Arc::new(match self.as_client().1 {
             Some(own) => client(required)?.with_client_cert_resolver(own),
             None => client(required)?.with_no_client_auth(),
         }));
-        Ok(Some(ToServers { named, unnamed, required }))
+        Ok(Some(ServerConnectors { with_certificate, for_enrolment, required }))
     }
 }
 
 /// For `map_err`: an error of TLS, with the file that is most likely its cause.
-fn unusable(face: &TlsFace) -> impl FnOnce(Error) -> TlsError {
-    let own = face.own.as_ref().map(|(certificate, _)| certificate);
-    let path = face.ca_file.as_ref().or(face.ca_path.as_ref()).or(own).cloned().unwrap_or_else(|| PathBuf::from("tls"));
+fn unusable(port_config: &TlsFace) -> impl FnOnce(Error) -> TlsError {
+    let own = port_config.own.as_ref().map(|(certificate, _)| certificate);
+    let path = port_config
+        .ca_file
+        .as_ref()
+        .or(port_config.ca_path.as_ref())
+        .or(own)
+        .cloned()
+        .unwrap_or_else(|| PathBuf::from("tls"));
     |source| TlsError::Unusable { path, source }
 }
 
 /// `optional`: whether a client without a certificate completes the handshake.
 fn client_verifier<'a>(
-    face: &TlsFace,
+    port_config: &TlsFace,
     authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
     optional: bool,
 ) -> Result<Option<ClientVerifier>, TlsError> {
-    if !face.verify_incoming {
+    if !port_config.verify_incoming {
         return Ok(None);
     }
     let store = TrustStore::new(authorities);
     if store.is_empty() {
-        return Err(unusable(face)(Error::General("holds no CA certificate, which verify_incoming needs".to_owned())));
+        return Err(unusable(port_config)(Error::General(
+            "holds no CA certificate, which verify_incoming needs".to_owned(),
+        )));
     }
     Ok(Some(Arc::new(ClientTrust { store, optional })))
 }
 
-fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(provider(face))).with_protocol_versions(&versions(face));
-    let builder = builder.map_err(unusable(face))?;
+fn server(
+    port_config: &TlsFace,
+    own: &OwnCertificate,
+    clients: Option<ClientVerifier>,
+) -> Result<ServerConfig, TlsError> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider(port_config)))
+        .with_protocol_versions(&versions(port_config));
+    let builder = builder.map_err(unusable(port_config))?;
     let builder = match clients {
         Some(clients) => builder.with_client_cert_verifier(clients),
         None => builder.with_no_client_auth(),
@@ -271,15 +284,16 @@ fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<
     Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))
 }
 
-fn versions(face: &TlsFace) -> Vec<&'static SupportedProtocolVersion> {
-    if face.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
+fn versions(port_config: &TlsFace) -> Vec<&'static SupportedProtocolVersion> {
+    if port_config.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
 }
 
 /// The cipher suites that are allowed. Those of TLS 1.3 always are.
-fn provider(face: &TlsFace) -> CryptoProvider {
+fn provider(port_config: &TlsFace) -> CryptoProvider {
     let mut provider = lictor_pki::provider();
-    let is_allowed = |suite: CipherSuite| suite.as_str().is_some_and(|name| face.ciphers.iter().any(|one| one == name));
-    if !face.ciphers.is_empty() {
+    let is_allowed =
+        |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|one| one == name));
+    if !port_config.ciphers.is_empty() {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
     }
     provider

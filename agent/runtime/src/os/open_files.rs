@@ -5,7 +5,7 @@
 //! Safe Rust can run nothing between fork and exec. Such a program therefore starts as lictor itself, which restores
 //! the limit and then execs the program.
 
-use super::lack::Seldom;
+use super::exhaustion::OncePerMinute;
 use crate::console;
 use lictor_base::cause::cause;
 use lictor_config::LogLevel;
@@ -58,11 +58,11 @@ impl OpenFiles {
     ///
     /// # Errors
     /// When the system gives no pipe, or the path of lictor is unknown.
-    pub fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, Refusal)> {
-        let (refusal, told) = io::pipe()?;
+    pub fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, ExecErrorPipe)> {
+        let (error_pipe, writer) = io::pipe()?;
         let mut command = Command::new(own_path()?);
-        command.args([BECOME, &self.soft.to_string(), &self.hard.to_string(), program]).args(arguments).stdin(told);
-        Ok((command, Refusal(refusal)))
+        command.args([BECOME, &self.soft.to_string(), &self.hard.to_string(), program]).args(arguments).stdin(writer);
+        Ok((command, ExecErrorPipe(error_pipe)))
     }
 }
 
@@ -92,9 +92,9 @@ pub fn has_sockets_from_systemd(process: u32) -> bool {
 
 /// Why a program could not be started. Known when its process has ended.
 #[derive(Debug)]
-pub struct Refusal(PipeReader);
+pub struct ExecErrorPipe(PipeReader);
 
-impl Refusal {
+impl ExecErrorPipe {
     /// The error, if there was one.
     pub fn read(mut self) -> Option<io::Error> {
         let mut code = [0; 4];
@@ -105,15 +105,15 @@ impl Refusal {
 
 /// Execs another program if this process was started for that; otherwise does nothing. Must be called before anything
 /// else.
-pub fn become_another() -> Option<ExitCode> {
+pub fn run_helper() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     match arguments.next()?.to_str()? {
-        BECOME => become_script(arguments),
+        BECOME => exec_script(arguments),
         super::watchdog::ARGUMENT => super::watchdog::run(arguments),
-        BECOME_SUPERVISED => become_supervised(arguments),
+        BECOME_SUPERVISED => exec_supervised(arguments),
         BECOME_SUPERVISED_JSON => {
             console::use_json();
-            become_supervised(arguments)
+            exec_supervised(arguments)
         }
         _ => None,
     }
@@ -132,7 +132,7 @@ fn exec(files: OpenFiles, command: &mut Command) -> io::Error {
     Resource::NOFILE.set(files.soft, files.hard).err().unwrap_or_else(|| command.exec())
 }
 
-fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+fn exec_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let parent: u32 = arguments.next()?.to_str()?.parse().ok()?;
     let (files, mut command) = target(arguments)?;
     if has_sockets_from_systemd(parent) {
@@ -153,14 +153,14 @@ fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
     Some(ExitCode::from(CANNOT_RUN))
 }
 
-fn become_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+fn exec_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let (files, mut command) = target(arguments)?;
     // Closed by the exec, which tells the agent that it succeeded.
-    let refusal = io::stdin().as_fd().try_clone_to_owned();
+    let error_pipe = io::stdin().as_fd().try_clone_to_owned();
     let error = exec(files, command.stdin(Stdio::null()));
-    if let Ok(refusal) = refusal {
+    if let Ok(error_pipe) = error_pipe {
         // The agent may have dropped its end of the pipe.
-        let _ = std::fs::File::from(refusal).write_all(&error.raw_os_error().unwrap_or_default().to_ne_bytes());
+        let _ = std::fs::File::from(error_pipe).write_all(&error.raw_os_error().unwrap_or_default().to_ne_bytes());
     }
     Some(ExitCode::FAILURE)
 }
@@ -168,10 +168,10 @@ fn become_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> 
 /// Whether a client's connection uses a file descriptor reserved for the agent; it must then be closed. The system
 /// gives the lowest free number, so the number tells how many files are open.
 pub fn is_reserved(connection: &impl AsRawFd) -> bool {
-    static TOLD: Seldom = Seldom::new();
+    static LOG_LIMIT: OncePerMinute = OncePerMinute::new();
     let Ok(limit) = Resource::NOFILE.get_soft() else { return false };
     let reserved = u64::try_from(connection.as_raw_fd()).is_ok_and(|file| file >= limit - RESERVED.min(limit / 2));
-    if reserved && TOLD.lets() {
+    if reserved && LOG_LIMIT.lets() {
         tracing::warn!("too many clients for {limit} open files: raise the limit (LimitNOFILE, ulimit -Hn)");
     }
     reserved

@@ -8,23 +8,24 @@ use std::io;
 
 /// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
 pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
-    let here = error.downcast_ref().and_then(io::Error::raw_os_error).and_then(|code| match Errno::from_raw(code) {
-        Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
-        Errno::ENFILE => Some("open files, of which the machine has no more: raise fs.file-max"),
-        Errno::EAGAIN => {
-            Some("processes or threads: raise its limit (TasksMax, ulimit -u), unless name servers hold them up")
-        }
-        Errno::ENOMEM | Errno::ENOBUFS => Some("memory"),
-        _ => None,
-    });
-    here.or_else(|| of(error.source()?))
+    let resource =
+        error.downcast_ref().and_then(io::Error::raw_os_error).and_then(|code| match Errno::from_raw(code) {
+            Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
+            Errno::ENFILE => Some("open files, of which the machine has no more: raise fs.file-max"),
+            Errno::EAGAIN => {
+                Some("processes or threads: raise its limit (TasksMax, ulimit -u), unless name servers hold them up")
+            }
+            Errno::ENOMEM | Errno::ENOBUFS => Some("memory"),
+            _ => None,
+        });
+    resource.or_else(|| of(error.source()?))
 }
 
 /// Lets one log line per minute through, for events that may happen thousands of times.
 #[derive(Debug, Default)]
-pub struct Seldom(Throttle<1>);
+pub struct OncePerMinute(Throttle<1>);
 
-impl Seldom {
+impl OncePerMinute {
     pub const fn new() -> Self {
         Self(Throttle::new())
     }
@@ -59,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_lack_is_told_once_in_a_while() {
-        let told = Seldom::new();
+        let told = OncePerMinute::new();
         assert!(told.lets() && !told.lets());
     }
 }

@@ -35,7 +35,7 @@ impl Class {
 
 /// An open connection, and what the server at its end serves.
 #[derive(Clone, Debug)]
-pub(super) struct Link {
+pub(super) struct ServerConnection {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
     /// Only to another datacenter.
@@ -44,43 +44,43 @@ pub(super) struct Link {
 
 /// A connection, or the attempt to open one. Each call holds a reference until it is answered, so the references count
 /// the calls.
-pub(super) type Line = Arc<OnceCell<Result<Link, Failed>>>;
+pub(super) type PooledConnection = Arc<OnceCell<Result<ServerConnection, Failed>>>;
 
 /// All shared connections.
 #[derive(Debug, Default)]
-pub(super) struct Lines(Mutex<HashMap<(SocketAddr, Class), Vec<Line>>>);
+pub(super) struct ConnectionPool(Mutex<HashMap<(SocketAddr, Class), Vec<PooledConnection>>>);
 
 /// Whether it is open, or being opened by a caller that still waits for it.
-fn is_of_use(line: &Line) -> bool {
-    match line.get() {
-        Some(Ok(link)) => !link.sender.is_closed(),
+fn is_usable(pooled: &PooledConnection) -> bool {
+    match pooled.get() {
+        Some(Ok(connection)) => !connection.sender.is_closed(),
         Some(Err(_)) => false,
-        None => Arc::strong_count(line) > 1,
+        None => Arc::strong_count(pooled) > 1,
     }
 }
 
-impl Lines {
+impl ConnectionPool {
     /// A connection to this server with room for one more call.
-    pub(super) fn line(&self, to: SocketAddr, class: Class) -> Line {
-        let mut lines = lock(&self.0);
-        let with_room = |line: &&Line| is_of_use(line) && Arc::strong_count(line) <= CALLS_MAX;
-        if let Some(own) = lines.get_mut(&(to, class)) {
+    pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
+        let mut pool = lock(&self.0);
+        let has_capacity = |pooled: &&PooledConnection| is_usable(pooled) && Arc::strong_count(pooled) <= CALLS_MAX;
+        if let Some(own) = pool.get_mut(&(to, class)) {
             // Additional connections are closed when they have no calls left.
             while own.len() > 1 && own.last().is_some_and(|last| Arc::strong_count(last) == 1) {
                 own.pop();
             }
-            if let Some(line) = own.iter().find(with_room) {
-                return Arc::clone(line);
+            if let Some(pooled) = own.iter().find(has_capacity) {
+                return Arc::clone(pooled);
             }
         }
         // Also forget the connections to servers that have moved or gone.
-        lines.retain(|_, lines| {
-            lines.retain(is_of_use);
-            !lines.is_empty()
+        pool.retain(|_, pool| {
+            pool.retain(is_usable);
+            !pool.is_empty()
         });
-        let line = Line::default();
-        lines.entry((to, class)).or_default().push(Arc::clone(&line));
-        line
+        let pooled = PooledConnection::default();
+        pool.entry((to, class)).or_default().push(Arc::clone(&pooled));
+        pooled
     }
 
     pub(super) fn clear(&self) {

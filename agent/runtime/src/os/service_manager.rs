@@ -33,7 +33,7 @@ fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify_or_warn(states: &[NotifyState<'_>]) {
     if let Err(error) = notify(states) {
         tracing::warn!(
             "the service manager cannot be notified at $NOTIFY_SOCKET: {}",
@@ -50,7 +50,7 @@ pub(crate) fn loading() {
     tokio::spawn(async {
         tokio::time::sleep(SLOW_LOAD).await;
         if !READY.load(Relaxed) {
-            tell(&[NotifyState::ExtendTimeoutUsec(u32::MAX)]);
+            notify_or_warn(&[NotifyState::ExtendTimeoutUsec(u32::MAX)]);
         }
     });
 }
@@ -58,7 +58,7 @@ pub(crate) fn loading() {
 /// The agent serves. Only the first call has an effect.
 pub fn ready() {
     if !READY.swap(true, Relaxed) {
-        tell(&[NotifyState::Ready]);
+        notify_or_warn(&[NotifyState::Ready]);
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn ready_without_join() {
 #[doc(hidden)]
 pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
     if socket_name().is_some() && lacks_address() {
-        tell(&[NotifyState::Status("this machine lacks an address that the configuration names")]);
+        notify_or_warn(&[NotifyState::Status("this machine lacks an address that the configuration names")]);
         #[expect(
             clippy::disallowed_methods,
             reason = "the delay itself is the purpose, and the process has nothing else to do"
@@ -85,7 +85,7 @@ pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
 /// The configuration was read again.
 pub fn reloaded() {
     if READY.load(Relaxed) {
-        tell(&[NotifyState::Ready]);
+        notify_or_warn(&[NotifyState::Ready]);
     }
 }
 
@@ -94,12 +94,12 @@ pub fn reloading() {
     if READY.load(Relaxed)
         && let Ok(now) = NotifyState::monotonic_usec_now()
     {
-        tell(&[NotifyState::Reloading, now]);
+        notify_or_warn(&[NotifyState::Reloading, now]);
     }
 }
 
 pub fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify_or_warn(&[NotifyState::Stopping]);
 }
 
 /// How often the manager must hear of the agent; `None` without a watchdog.
@@ -108,5 +108,5 @@ pub(crate) fn watchdog_timeout() -> Option<Duration> {
 }
 
 pub(crate) fn notify_watchdog() {
-    tell(&[NotifyState::Watchdog]);
+    notify_or_warn(&[NotifyState::Watchdog]);
 }

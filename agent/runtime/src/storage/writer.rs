@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The thread's queue. It holds one record of each name, and a newer record replaces the one that waits: while a disk
 /// stalls, the queue is never longer than the number of services and checks.
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingWrites {
     writes: BTreeMap<RecordKey, Write>,
     /// Requests that wait for these writes. Their number is limited by the local state.
     tickets: Vec<Ticket>,
@@ -31,7 +31,7 @@ struct Waiting {
     closed: bool,
 }
 
-impl Waiting {
+impl PendingWrites {
     fn add(&mut self, ticket: Option<Ticket>, writes: Vec<Write>) {
         // All of them become one transaction, so their order does not matter.
         self.writes.extend(writes.into_iter().map(|write| (write.key().clone(), write)));
@@ -45,25 +45,25 @@ impl Waiting {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingWrites>,
     filled: Condvar,
 }
 
 impl Queue {
-    fn put(&self, change: impl FnOnce(&mut Waiting)) {
+    fn put(&self, change: impl FnOnce(&mut PendingWrites)) {
         change(&mut lock(&self.waiting));
         self.filled.notify_one();
     }
 
     /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
-    fn take(&self, deadline: Option<Instant>) -> Option<Waiting> {
+    fn take(&self, deadline: Option<Instant>) -> Option<PendingWrites> {
         let limit = deadline.map_or(Duration::MAX, time_until);
         let waiting = lock(&self.waiting);
         let (mut waiting, _) = self
             .filled
             .wait_timeout_while(waiting, limit, |waiting| waiting.is_empty() && !waiting.closed)
             .unwrap_or_else(PoisonError::into_inner);
-        let taken = Waiting { closed: waiting.closed, ..std::mem::take(&mut *waiting) };
+        let taken = PendingWrites { closed: waiting.closed, ..std::mem::take(&mut *waiting) };
         waiting.closed = taken.closed;
         (!taken.is_empty() || !taken.closed).then_some(taken)
     }
@@ -71,23 +71,25 @@ impl Queue {
 
 /// Sends writes to the thread, which ends with this value once all is written.
 #[derive(Debug)]
-pub struct Files(Option<Arc<Queue>>);
+pub struct LocalWriter(Option<Arc<Queue>>);
 
 /// What the thread writes to: the path of the data directory, and the records in it.
-pub type Kept = (PathBuf, Records);
+pub type LocalStore = (PathBuf, Records);
 
-impl Files {
+impl LocalWriter {
     /// Starts the thread; without a directory nothing is stored.
     ///
     /// # Errors
     /// When the system gives no thread.
-    pub fn start(kept: Option<Kept>, handle: Arc<Handle>) -> io::Result<Self> {
-        let Some((dir, mut records)) = kept else { return Ok(Self(None)) };
+    pub fn start(store: Option<LocalStore>, handle: Arc<Handle>) -> io::Result<Self> {
+        let Some((dir, mut records)) = store else { return Ok(Self(None)) };
         let queue = Arc::new(Queue::default());
-        let own = Arc::clone(&queue);
+        let thread_queue = Arc::clone(&queue);
         std::thread::Builder::new().name("files".to_owned()).spawn(move || {
             let mut peers_file = Writer::default();
-            while let Some(Waiting { writes, tickets, peers, wan_peers, closed: _ }) = own.take(peers_file.due()) {
+            while let Some(PendingWrites { writes, tickets, peers, wan_peers, closed: _ }) =
+                thread_queue.take(peers_file.due())
+            {
                 let failed = if writes.is_empty() { None } else { records.write(writes.values()).err() };
                 if let Some(cause) = &failed {
                     tracing::warn!("registrations and the status of checks are not written: {cause}");
@@ -120,7 +122,7 @@ impl Files {
     }
 
     /// Stores the gossip addresses of other datacenters' servers.
-    pub(crate) fn keep_wan_peers(&self, peers: Vec<Member>) {
+    pub(crate) fn persist_wan_peers(&self, peers: Vec<Member>) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.wan_peers = Some(peers));
         }
@@ -128,17 +130,17 @@ impl Files {
 
     /// Stores the gossip addresses of members.
     pub fn keep_peers(&self, peers: Vec<SocketAddr>) {
-        self.keep_cluster(Peers::without_cluster(peers));
+        self.persist_cluster(Peers::without_cluster(peers));
     }
 
-    pub(crate) fn keep_cluster(&self, peers: Peers) {
+    pub(crate) fn persist_cluster(&self, peers: Peers) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.peers = Some(peers));
         }
     }
 }
 
-impl Drop for Files {
+impl Drop for LocalWriter {
     fn drop(&mut self) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.closed = true);

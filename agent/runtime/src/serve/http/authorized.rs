@@ -11,20 +11,20 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// How often a stream asks whether its client may still have it.
-const ASK: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// See the module documentation.
-pub struct Guarded<B> {
+pub struct AuthorizedBody<B> {
     body: B,
     refused: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
-impl<B> Guarded<B> {
+impl<B> AuthorizedBody<B> {
     /// `call` is the one that opened the stream.
     pub fn new(body: B, dispatcher: Arc<Dispatcher>, call: Box<Call>) -> Self {
         let refused = async move {
             loop {
-                tokio::time::sleep(ASK).await;
+                tokio::time::sleep(RECHECK_INTERVAL).await;
                 if !dispatch::admits(&*dispatcher, &call).await {
                     return;
                 }
@@ -34,7 +34,7 @@ impl<B> Guarded<B> {
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Guarded<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for AuthorizedBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 

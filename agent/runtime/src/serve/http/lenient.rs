@@ -13,25 +13,25 @@ const LINE_MAX: usize = 8 << 10;
 
 /// A connection with HTTP/1 requests.
 #[derive(Debug)]
-pub struct AsTyped<S> {
+pub struct LenientUrls<S> {
     stream: S,
     /// Whether the next bytes are the first line of a request. Anywhere else the length must not change.
     line: bool,
     /// Escaped bytes that were not read yet.
-    ahead: Vec<u8>,
+    pending: Vec<u8>,
 }
 
-impl<S> AsTyped<S> {
+impl<S> LenientUrls<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream, line: true, ahead: Vec::new() }
+        Self { stream, line: true, pending: Vec::new() }
     }
 
-    fn hand_over(&mut self, buffer: &mut ReadBuf<'_>) {
-        let length = self.ahead.len().min(buffer.remaining());
-        buffer.put_slice(&self.ahead[..length]);
-        self.ahead.drain(..length);
-        if self.ahead.is_empty() {
-            self.ahead = Vec::new();
+    fn drain_into(&mut self, buffer: &mut ReadBuf<'_>) {
+        let length = self.pending.len().min(buffer.remaining());
+        buffer.put_slice(&self.pending[..length]);
+        self.pending.drain(..length);
+        if self.pending.is_empty() {
+            self.pending = Vec::new();
         }
     }
 }
@@ -57,9 +57,9 @@ pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(all)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for AsTyped<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for LenientUrls<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.ahead.is_empty() {
+        if self.pending.is_empty() {
             if !self.line {
                 return Pin::new(&mut self.stream).poll_read(cx, buffer);
             }
@@ -68,14 +68,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for AsTyped<S> {
             let mut read = ReadBuf::uninit(&mut room);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
             self.line = false;
-            self.ahead = escaped(read.filled()).unwrap_or_else(|| read.filled().to_vec());
+            self.pending = escaped(read.filled()).unwrap_or_else(|| read.filled().to_vec());
         }
-        self.hand_over(buffer);
+        self.drain_into(buffer);
         Poll::Ready(Ok(()))
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for AsTyped<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUrls<S> {
     /// After an answer comes the next request. Only a refusal can be sent while a part of a request's body is still to
     /// come.
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
@@ -100,7 +100,7 @@ mod tests {
     #[tokio::test]
     async fn only_first_lines_are_escaped() {
         let (mut client, server) = tokio::io::duplex(1024);
-        let mut server = AsTyped::new(server);
+        let mut server = LenientUrls::new(server);
         let typed = b"GET /a?filter=A==\"b\" HTTP/1.1\r\nX: \"\r\n\r\n";
         let read = b"GET /a?filter=A==%22b%22 HTTP/1.1\r\nX: \"\r\n\r\n";
         for (answer, expected) in [("HTTP/1.1 200 OK", &read[..]), ("HTTP/1.1 400 Bad Request", read), ("", typed)] {

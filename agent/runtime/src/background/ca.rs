@@ -15,19 +15,19 @@ use uuid::Uuid;
 
 /// Parameters of a new root.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct RootParameters {
     /// `None` stands for a random one.
     pub trust_domain: Option<Uuid>,
     pub signing: Signing,
 }
 
 /// Creates a root whenever this server leads and there is none. Runs for ever.
-pub async fn keep(dispatcher: Arc<Dispatcher>, founding: Founding) {
+pub async fn keep(dispatcher: Arc<Dispatcher>, founding: RootParameters) {
     keep_with(dispatcher, founding, None).await;
 }
 
 /// As [`keep`], with the root that `connect.ca_config` asks for.
-pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: Founding, settings: Option<CaSettings>) {
+pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: RootParameters, settings: Option<CaSettings>) {
     let plain = CaSettings { signing: founding.signing, ..CaSettings::default() };
     let generate = || {
         let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
