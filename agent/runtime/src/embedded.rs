@@ -1,16 +1,15 @@
 //! An agent inside another command. It has its own threads, handles no signals, and prints nothing.
 
+use crate::assemble::{STOP_TIMEOUT, StartError};
+use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
 use crate::os::clock;
 use crate::reload::ConfigSource;
-use crate::telemetry::log::SetLevel;
-use crate::telemetry::monitor::Monitor;
-use crate::{LAST_WORDS, STOP_TIMEOUT, Started, Wakeup};
+use crate::telemetry::log::LogHandle;
 use lictor_api::call::Act;
 use lictor_config::Resolved;
 use lictor_core::effect::{Answer, Ending};
 use std::io;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -37,20 +36,21 @@ impl EmbeddedAgent {
     ///
     /// # Errors
     /// When the system gives no thread.
-    pub fn spawn(
-        config: Resolved,
-        sources: Box<dyn ConfigSource + Send>,
-        log: (Arc<Monitor>, SetLevel),
-    ) -> io::Result<Self> {
+    pub fn spawn(config: Resolved, sources: Box<dyn ConfigSource + Send>, log: LogHandle) -> io::Result<Self> {
         let (states, state) = watch::channel(State::Starting);
         let (stop, stop_requested) = oneshot::channel();
         let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
-            let result = crate::new_runtime().and_then(|runtime| {
-                let result = runtime.block_on(run(Started::new(config, sources, log), &states, stop_requested));
+            let result = new_runtime().and_then(|runtime| {
+                let result = runtime.block_on(run(ManagedAgent::start(config, sources, log), &states, stop_requested));
                 runtime.shutdown_timeout(STOP_TIMEOUT);
                 result
             });
-            states.send_replace(State::Stopped(result.err().unwrap_or_else(|| "it has left the cluster".to_owned())));
+            let reason = match result {
+                Err(error) => error.to_string(),
+                Ok(Some(Ending::Fatal(problem))) => problem,
+                Ok(Some(Ending::Left) | None) => "it has left the cluster".to_owned(),
+            };
+            states.send_replace(State::Stopped(reason));
         })?;
         Ok(Self { state, thread: Some((stop, thread)) })
     }
@@ -80,13 +80,13 @@ impl Drop for EmbeddedAgent {
 }
 
 async fn run(
-    start: impl Future<Output = Result<Started, String>>,
+    start: impl Future<Output = Result<ManagedAgent, StartError>>,
     states: &watch::Sender<State>,
     mut stop_requested: oneshot::Receiver<()>,
-) -> Result<(), String> {
+) -> Result<Option<Ending>, StartError> {
     let mut agent = tokio::select! {
         started = start => started?,
-        _ = &mut stop_requested => return Ok(()),
+        _ = &mut stop_requested => return Ok(None),
     };
     states.send_replace(State::Running);
     let ending = match agent.serve(stop_requested).await {
@@ -99,10 +99,7 @@ async fn run(
     if ending == Some(Ending::Left) {
         agent.forget_peers();
     }
-    tokio::time::sleep(LAST_WORDS).await;
+    tokio::time::sleep(FLUSH_DELAY).await;
     agent.stop(ExitCode::SUCCESS).await;
-    match ending {
-        Some(Ending::Fatal(problem)) => Err(problem),
-        Some(Ending::Left) | None => Ok(()),
-    }
+    Ok(ending)
 }

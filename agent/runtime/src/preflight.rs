@@ -1,6 +1,6 @@
 //! The checks of a start that need no socket and change no file. `lictor validate` runs them too.
 
-use crate::serve::dns;
+use crate::serve::dns::{self, DomainError};
 use crate::tls::{self, TlsError};
 use lictor_config::{HttpAddr, Resolved};
 use std::os::unix::net::SocketAddr;
@@ -9,8 +9,8 @@ use std::path::PathBuf;
 /// Why an agent does not start with a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
-    #[error("{0}")]
-    Domain(String),
+    #[error(transparent)]
+    Domain(#[from] DomainError),
     #[error("addresses.http: {} cannot be a unix socket: {cause}; choose another path", path.display())]
     Socket { path: PathBuf, cause: std::io::Error },
     #[error(transparent)]
@@ -27,7 +27,7 @@ impl PreflightError {
 /// # Errors
 /// The first [`PreflightError`]. Files are read last, so that a missing one hides no wrong setting.
 pub fn check(config: &Resolved) -> Result<(), PreflightError> {
-    dns::settings(&config.dns_config, config).map_err(PreflightError::Domain)?;
+    dns::settings(&config.dns_config, config)?;
     for address in &config.addresses.http {
         if let HttpAddr::Unix(path) = address {
             SocketAddr::from_pathname(path).map_err(|cause| PreflightError::Socket { path: path.clone(), cause })?;

@@ -43,10 +43,12 @@ pub mod dispatch {
 }
 pub mod dns {
     pub use lictor_api::cache::dns::DnsRows as Held;
-    pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness, settings};
+    pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness};
+    pub use lictor_runtime::compat::dns_settings as settings;
 }
 pub mod enrol {
-    pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};
+    pub use lictor_runtime::background::enrol::{certificate, hello, renew, trust};
+    pub use lictor_runtime::compat::enrolment_settings as settings;
 }
 pub mod figures {
     pub use lictor_runtime::serve::http::metrics::{MetricsStream as Figures, dump};
@@ -76,10 +78,11 @@ pub mod hub {
     pub use lictor_runtime::driver::hub::Hub;
 }
 pub mod join {
-    pub use lictor_runtime::net::join::{resolve, resolve_configured};
+    pub use lictor_runtime::compat::{resolve, resolve_configured};
 }
 pub mod keyring {
-    pub use lictor_runtime::storage::keyring::{read, write};
+    pub use lictor_runtime::storage::keyring::{write};
+    pub use lictor_runtime::compat::read_keyring as read;
 }
 pub mod lack {
     pub use lictor_runtime::os::exhaustion::{OncePerMinute as Seldom, of};
@@ -93,7 +96,8 @@ pub mod linger {
     pub use lictor_runtime::net::linger::{DISCARD_MAX, DISCARD_TIME, close};
 }
 pub mod log {
-    pub use lictor_runtime::telemetry::log::{SetLevel, start};
+    pub use lictor_runtime::telemetry::log::{SetLevel};
+    pub use lictor_runtime::compat::start_log as start;
 }
 pub mod log_file {
     pub use lictor_runtime::telemetry::log_file::LogFile;

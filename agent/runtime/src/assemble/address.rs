@@ -1,5 +1,6 @@
 //! Waits at the start until the machine has an address that other members can reach.
 
+use super::StartError;
 use crate::net::mdns::MdnsDiscovery;
 use crate::net::{dial, join};
 use crate::os::clock;
@@ -15,14 +16,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the configuration once its advertised address is one that the other members can reach.
-pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -> Result<Resolved, String> {
+pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -> Result<Resolved, StartError> {
     let start = clock::now();
     let mut rejected = None;
     loop {
         let address = config.addresses.advertise;
         let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
         let Some(current) = is_doubtful.then(|| sources.detect_address()).flatten() else { return Ok(config) };
-        config = current?;
+        config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
         if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
             // The name server may come with DHCP too.

@@ -2,12 +2,12 @@
 //! certificate. The agent cannot start without them, so it waits for the servers as long as it takes.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::net::join::{resolve, resolve_configured};
+use crate::net::join::{ResolveError, resolve, resolve_configured};
 use crate::net::mdns::MdnsDiscovery;
 use crate::os::clock;
 use crate::rpc::client::Client;
 use crate::storage::datadir::{random_uuid, replace};
-use crate::tls::Tls;
+use crate::tls::{Tls, TlsError};
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_api::tasks;
@@ -21,7 +21,7 @@ use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
 use serde_json::Value;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -33,59 +33,79 @@ const CERTIFICATE: &str = "auto-encrypt.pem";
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
 
+/// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EnrolError {
+    #[error("{}: cannot be read: {cause}", path.display())]
+    Read { path: PathBuf, cause: io::Error },
+    #[error("{}: cannot be written: {cause}", path.display())]
+    Write { path: PathBuf, cause: io::Error },
+    #[error("{}: damaged; remove it and restart. If the invitation has expired, invite the agent again", path.display())]
+    Damaged { path: PathBuf },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Random(io::Error),
+}
+
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
 async fn retry_until_success<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
     let mut retry = Retry::new(subject, Rng::new(clock::now().0));
     loop {
         match request().await {
-            Ok(received) => return received,
+            Ok(response) => return response,
             Err(problem) => tokio::time::sleep(retry.failed(&problem)).await,
         }
     }
 }
 
 /// The settings that servers gave to this agent, now or at an earlier start, as a configuration in JSON.
-///
-/// # Errors
-/// What is wrong on this machine.
-pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<String, String> {
+pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> Result<String, EnrolError> {
     let file = config.data_dir.as_ref().map(|dir| dir.join(FILE));
-    let unusable = |path: &Path, error: &io::Error| format!("{}: cannot be read: {error}", path.display());
-    if let Some(file) = &file {
-        match std::fs::read_to_string(file) {
-            Ok(saved) if is_complete(&saved) => return Ok(with_server_addresses(saved, introduction)),
-            Ok(_) => {
-                return Err(format!(
-                    "{}: damaged; remove it and restart. If the invitation has expired, invite the agent again",
-                    file.display()
-                ));
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(unusable(file, &error)),
-        }
+    if let Some(file) = &file
+        && let Some(saved) = read_settings(file)?
+    {
+        return Ok(with_server_addresses(saved, introduction));
     }
+    let received = request_settings(config, introduction).await?;
+    if let Some(file) = &file {
+        write(file, &received)?;
+    }
+    Ok(with_server_addresses(received, introduction))
+}
+
+fn read_settings(path: &Path) -> Result<Option<String>, EnrolError> {
+    match std::fs::read_to_string(path) {
+        Ok(saved) if is_complete(&saved) => Ok(Some(saved)),
+        Ok(_) => Err(EnrolError::Damaged { path: path.to_owned() }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(cause) => Err(EnrolError::Read { path: path.to_owned(), cause }),
+    }
+}
+
+async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<String, EnrolError> {
     let token = match &introduction.token_file {
-        Some(file) if introduction.token.reveal().is_empty() => {
-            std::fs::read_to_string(file).map_err(|error| unusable(file, &error))?.trim().to_owned()
+        Some(path) if introduction.token.reveal().is_empty() => {
+            let text = std::fs::read_to_string(path).map_err(|cause| EnrolError::Read { path: path.clone(), cause })?;
+            text.trim().to_owned()
         }
         _ => introduction.token.reveal().to_owned(),
     };
-    let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
+    let tls = Arc::new(Tls::new(&config.tls)?);
     let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
     let datacenter = config.datacenter.clone();
     let node = config.node_name.as_str().into();
     let request = AskedSettings { datacenter, node, token, passed: false };
     let machine = Some(machine_id(config.data_dir.as_deref())?);
-    let received = retry_until_success("waiting for settings from the servers", async || {
-        let servers = resolve(&introduction.servers, config.ports.server).await?;
+    let attempt = async || {
+        let servers = resolve(&introduction.servers, config.ports.server).await.map_err(|error| error.to_string())?;
         first_response(servers, |server| client.settings_for(server, &request, machine)).await
-    })
-    .await;
-    if let Some(file) = &file {
-        replace(file, received.as_bytes())
-            .map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
-    }
-    Ok(with_server_addresses(received, introduction))
+    };
+    Ok(retry_until_success("waiting for settings from the servers", attempt).await)
+}
+
+fn write(path: &Path, text: &str) -> Result<(), EnrolError> {
+    replace(path, text.as_bytes()).map_err(|cause| EnrolError::Write { path: path.to_owned(), cause })
 }
 
 /// An empty file is a valid configuration, which would switch ACLs off.
@@ -101,15 +121,14 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
 }
 
 /// Saved before the first request, whose response may be lost.
-fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, String> {
+fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, EnrolError> {
     let file = data_dir.map(|dir| dir.join(MACHINE));
     if let Some(id) = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()) {
         return Ok(id);
     }
-    let id = random_uuid().map_err(|error| error.to_string())?;
+    let id = random_uuid().map_err(EnrolError::Random)?;
     if let Some(file) = &file {
-        replace(file, id.to_string().as_bytes())
-            .map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
+        write(file, &id.to_string())?;
     }
     Ok(id)
 }
@@ -158,40 +177,21 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
     Hello { version: VERSION, datacenter, cluster: None, node, name }
 }
 
-/// Gets the agent's first certificate. If it gets none, it goes on with that of the last start while that is valid, as it would if
-/// it had not been stopped.
+/// Gets the agent's first certificate. If no server issues one, the agent continues with that of its last run while that is
+/// valid, as it would if it had not been stopped.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
-    let neighbours = MdnsDiscovery::default();
-    let addresses = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
-    let mut names = config.join.names();
-    // `retry_join` repeats the hosts of `server_addresses`, without their ports.
-    names.retain(|name| !addresses.iter().any(|server| host_of(server) == name));
+    let mdns = MdnsDiscovery::default();
+    let certificate = Certificate { client, tls, config };
+    let request = async || {
+        let found = find_servers(facts, &mdns).await.map_err(|error| error.to_string())?;
+        let hint =
+            if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
+        let obtained = obtain(&certificate, facts, found.addresses, tokens.for_agent()).await;
+        obtained.map_err(|problem| format!("{problem}{hint}"))
+    };
     retry_until_success("waiting for a certificate from the servers", async || {
-        let request = async {
-            let listed =
-                if addresses.is_empty() { Ok(Vec::new()) } else { resolve(addresses, config.ports.server).await };
-            let found =
-                if names.is_empty() { Ok(Vec::new()) } else { resolve_configured(&names, facts, &neighbours).await };
-            // A name that does not resolve matters only if no other does.
-            let (mut servers, found) = match (listed, found) {
-                (Ok(servers), Err(_)) if !servers.is_empty() => (servers, Vec::new()),
-                (Err(_), Ok(found)) if !found.is_empty() => (Vec::new(), found),
-                (listed, found) => (listed?, found?),
-            };
-            for server in found.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)) {
-                if !servers.contains(&server) {
-                    servers.push(server);
-                }
-            }
-            let obtained = obtain(&Certificate { client, tls, config }, facts, servers, tokens.for_agent()).await;
-            // Before it has joined, an agent cannot know the port of the servers.
-            let has_other_ports =
-                addresses.is_empty() && found.iter().any(|member| member.port() != config.ports.serf_lan);
-            let hint = if has_other_ports { "; if the servers have another ports.server, set it here too" } else { "" };
-            obtained.map_err(|problem| format!("{problem}{hint}"))
-        };
-        let Err(problem) = request.await else { return Ok(()) };
+        let Err(problem) = request().await else { return Ok(()) };
         if !use_stored_certificate(tls, config) {
             return Err(problem);
         }
@@ -199,6 +199,38 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         Ok(())
     })
     .await;
+}
+
+/// Where an agent that has not joined yet may find servers.
+struct ServerCandidates {
+    addresses: Vec<SocketAddr>,
+    /// Their port is assumed to be this agent's `ports.server`, although their gossip port differs from this agent's.
+    is_port_uncertain: bool,
+}
+
+/// The servers of `auto_config.server_addresses`, and then those of `retry_join`.
+async fn find_servers(facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<ServerCandidates, ResolveError> {
+    let config = &facts.config;
+    let servers = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
+    let mut names = config.join.names();
+    // `retry_join` repeats the hosts of `server_addresses`, without their ports.
+    names.retain(|name| !servers.iter().any(|server| host_of(server) == name));
+
+    let listed = if servers.is_empty() { Ok(Vec::new()) } else { resolve(servers, config.ports.server).await };
+    let members = if names.is_empty() { Ok(Vec::new()) } else { resolve_configured(&names, facts, mdns).await };
+    // A name that does not resolve matters only if no other does.
+    let (mut addresses, members) = match (listed, members) {
+        (Ok(listed), Err(_)) if !listed.is_empty() => (listed, Vec::new()),
+        (Err(_), Ok(members)) if !members.is_empty() => (Vec::new(), members),
+        (listed, members) => (listed?, members?),
+    };
+    for address in members.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)) {
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    let is_port_uncertain = servers.is_empty() && members.iter().any(|member| member.port() != config.ports.serf_lan);
+    Ok(ServerCandidates { addresses, is_port_uncertain })
 }
 
 /// Shows the certificate of the last start, if it is still valid.

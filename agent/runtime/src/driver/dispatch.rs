@@ -86,57 +86,59 @@ pub struct Dispatcher {
     hold: Duration,
     recent: Recent,
     pub rates: RateLimiter,
-    neighbours: MdnsDiscovery,
+    mdns: MdnsDiscovery,
     /// The parts of the catalog that a client agent holds.
     pub followed: ClientCache,
     pub dependencies: Dependencies,
 }
 
+/// What a [`Dispatcher`] is built from.
+pub(crate) struct DispatcherParts {
+    pub(crate) state: Arc<State>,
+    pub(crate) handle: Arc<Handle>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) rng: Rng,
+    pub(crate) reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
+    pub(crate) tokens: Option<TokenFile>,
+    pub(crate) audit: Option<Audit>,
+}
+
 impl Dispatcher {
-    pub(crate) fn with_state(
-        (state, handle): (Arc<State>, Arc<Handle>),
-        hub: Arc<Hub>,
-        client: Arc<Client>,
-        monitor: Arc<Monitor>,
-        rng: Rng,
-        reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
-        (tokens, audit): (Option<TokenFile>, Option<Audit>),
-    ) -> Self {
-        let (streams, leaves, recent, neighbours, dependencies) = Default::default();
-        let followed = state.cache().clone();
-        // These exist earlier, and have released constructors.
+    pub(crate) fn from_parts(parts: DispatcherParts) -> Self {
+        let DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit } = parts;
+        // These two exist before the state, and their released constructors cannot take it.
         let _ = client.state.set(Arc::clone(&state));
         let _ = handle.meter.state.set(Arc::clone(&state));
-        let backups = Arc::new(Semaphore::new(backup::BACKUPS_MAX));
-        let rates = RateLimiter::new(handle.facts.config.limits.rates, handle.facts.config.server);
-        let rng = Mutex::new(rng);
+
         let facts = &handle.facts;
-        let hold = facts.config.rpc_hold_timeout;
-        let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
+        let config = &facts.config;
+        let speakers = Speakers::new(&config.acl, &config.datacenter, &facts.node_name);
         if let Some(file) = &tokens {
             speakers.set_tokens(|tokens| file.apply(tokens));
         }
         Self {
-            quota: AnonymousQuota::new(&facts.config.acl),
+            quota: AnonymousQuota::new(&config.acl),
+            rates: RateLimiter::new(config.limits.rates, config.server),
+            hold: config.rpc_hold_timeout,
+            followed: state.cache().clone(),
+            tokens: tokens.map(Mutex::new),
+            rng: Mutex::new(rng),
+            backups: Arc::new(Semaphore::new(backup::BACKUPS_MAX)),
+            streams: Arc::default(),
+            leaves: Leaves::default(),
+            recent: Recent::default(),
+            mdns: MdnsDiscovery::default(),
+            dependencies: Dependencies::default(),
             handle,
             hub,
             client,
             monitor,
-            streams,
-            leaves,
             speakers,
             state,
-            tokens: tokens.map(Mutex::new),
             audit,
-            rng,
             reloads,
-            backups,
-            hold,
-            recent,
-            rates,
-            neighbours,
-            followed,
-            dependencies,
         }
     }
 
@@ -234,13 +236,13 @@ impl Dispatcher {
     async fn join_wan(&self, names: Vec<String>, configured: bool, deadline: Instant) -> Answer {
         let facts = &self.handle.facts;
         let resolve = async {
-            let names = if configured { join::discover(&names, facts, &self.neighbours).await? } else { names };
+            let names = if configured { join::discover(&names, facts, &self.mdns).await? } else { names };
             // As in Consul, an address without a port gets this server's own.
             join::resolve(&names, facts.config.ports.serf_wan.unwrap_or_default()).await
         };
         match resolve.await {
             Ok(addresses) => self.handle.join_wan(addresses, deadline).await,
-            Err(problem) => Answer::Joined(Err(problem)),
+            Err(error) => Answer::Joined(Err(error.to_string())),
         }
     }
 
@@ -254,7 +256,7 @@ impl Dispatcher {
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
             // A small file, which rarely changes.
-            let file = tokio::task::block_in_place(|| lock(file).keep(which, &secret));
+            let file = tokio::task::block_in_place(|| lock(file).store(which, &secret));
             if let Err(problem) = file {
                 tracing::error!("{problem}");
             }
@@ -404,7 +406,7 @@ impl Host for Dispatcher {
         let is_configured = matches!(act, Act::JoinConfigured(_));
         let addresses = match act {
             Act::Join(names) => join::resolve(&names, port).await,
-            Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.neighbours).await,
+            Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.mdns).await,
             Act::JoinWan { names, configured } => return Box::pin(self.join_wan(names, configured, deadline)).await,
             Act::Reload { report } => return self.reload(report).await,
             Act::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
@@ -414,7 +416,7 @@ impl Host for Dispatcher {
         match addresses {
             Ok(addresses) if is_configured => self.handle.join_configured(addresses, deadline).await,
             Ok(addresses) => self.handle.join(addresses, deadline).await,
-            Err(problem) => Answer::Joined(Err(problem)),
+            Err(error) => Answer::Joined(Err(error.to_string())),
         }
     }
 

@@ -1,15 +1,17 @@
 //! Resolves what is given to `join` and `retry_join` to addresses.
 
 use super::lookup::lookup;
-use super::mdns::MdnsDiscovery;
+use super::mdns::{MdnsDiscovery, MdnsError};
 use crate::os::clock;
 use crate::os::process::Group;
 use futures_util::future::join_all;
+use lictor_base::redact;
 use lictor_base::rng::Rng;
 use lictor_config::dial::split;
 use lictor_config::facts::Facts;
+use std::io;
 use std::net::SocketAddr;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
@@ -26,15 +28,105 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes that are read of what it prints.
 const PROGRAM_OUTPUT_MAX: u64 = 64 * 1024;
 
-/// The names that a program prints, separated by blanks or commas.
-async fn run_program(command: &str) -> Result<Vec<String>, String> {
-    let mut words = command.split_whitespace();
-    let program = words.next().ok_or("exec= needs a program")?;
-    // Errors name only the program: its arguments may be credentials.
-    let mut child_command = Command::new(program);
-    child_command.args(words).stdin(Stdio::null()).stdout(Stdio::piped());
-    let (mut child, group) =
-        Group::spawn(&mut child_command).map_err(|error| format!("{program:?} cannot be started: {error}"))?;
+/// No entry has led to an address. Has the reason for each.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.iter().map(EntryError::to_string).collect::<Vec<_>>().join("; "))]
+pub struct ResolveError(Vec<EntryError>);
+
+/// Why one entry leads to no address. An entry may hold credentials, so it is redacted, and a program is named without its
+/// arguments.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("exec= needs a program")]
+    NoProgram,
+    #[error("{program:?} {cause}")]
+    Program { program: String, cause: ProgramError },
+    #[error(transparent)]
+    Mdns(#[from] MdnsError),
+    #[error("{entry:?}: {cause}")]
+    Provider { entry: String, cause: lictor_cloud::Error },
+    #[error("{entry:?} does not resolve: {cause}")]
+    Host { entry: String, cause: HostError },
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ProgramError {
+    #[error("cannot be started: {0}")]
+    Start(io::Error),
+    #[error("cannot be read: {0}")]
+    Read(io::Error),
+    #[error("failed: {0}")]
+    Status(ExitStatus),
+    #[error("did not end within {PROGRAM_TIMEOUT:?}")]
+    Timeout,
+    #[error("names no members")]
+    NoOutput,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum HostError {
+    #[error("it is not a host with an optional port")]
+    Syntax,
+    #[error("no name server answered within {RESOLVE_TIMEOUT:?}")]
+    Timeout,
+    #[error(transparent)]
+    Lookup(io::Error),
+}
+
+/// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=…` among the entries. Only for those of the configuration:
+/// over HTTP, anyone could run programs or use the agent's cloud credentials.
+pub async fn resolve_configured(
+    entries: &[String],
+    facts: &Arc<Facts>,
+    mdns: &MdnsDiscovery,
+) -> Result<Vec<SocketAddr>, ResolveError> {
+    resolve(&discover(entries, facts, mdns).await?, facts.config.ports.serf_lan).await
+}
+
+/// Replaces programs and providers by the hosts that they find.
+pub(crate) async fn discover(
+    entries: &[String],
+    facts: &Arc<Facts>,
+    mdns: &MdnsDiscovery,
+) -> Result<Vec<String>, ResolveError> {
+    let mut hosts = Vec::new();
+    let mut errors = Vec::new();
+    for entry in entries {
+        match discover_one(entry, facts, mdns).await {
+            Ok(found) => hosts.extend(found),
+            Err(error) => errors.push(error),
+        }
+    }
+    if hosts.is_empty() {
+        return Err(ResolveError(errors));
+    }
+    for error in errors {
+        tracing::warn!("joining without {error}");
+    }
+    Ok(hosts)
+}
+
+async fn discover_one(entry: &str, facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<Vec<String>, EntryError> {
+    if let Some(command) = entry.strip_prefix("exec=") {
+        let mut words = command.split_whitespace();
+        let program = words.next().ok_or(EntryError::NoProgram)?;
+        let hosts = run_program(Command::new(program).args(words)).await;
+        hosts.map_err(|cause| EntryError::Program { program: program.to_owned(), cause })
+    } else if entry.split_whitespace().any(|word| word == "provider=mdns") {
+        Ok(mdns.discover(entry, facts).await?.iter().map(SocketAddr::to_string).collect())
+    } else if entry.contains("provider=") {
+        lictor_cloud::discover(entry)
+            .await
+            .map_err(|cause| EntryError::Provider { entry: redact::join_entry(entry), cause })
+    } else {
+        Ok(vec![entry.to_owned()])
+    }
+}
+
+/// The hosts that a program prints, separated by blanks or commas.
+async fn run_program(command: &mut Command) -> Result<Vec<String>, ProgramError> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped());
+    let (mut child, group) = Group::spawn(command).map_err(ProgramError::Start)?;
     let mut printed = Vec::new();
     let ended = async {
         if let Some(output) = child.stdout.take() {
@@ -44,76 +136,25 @@ async fn run_program(command: &str) -> Result<Vec<String>, String> {
     };
     match timeout(PROGRAM_TIMEOUT, ended).await {
         Ok(Ok(status)) if status.success() => group.release(),
-        Ok(Ok(status)) => return Err(format!("{program:?} failed: {status}")),
-        Ok(Err(error)) => return Err(format!("{program:?} cannot be read: {error}")),
-        Err(_late) => return Err(format!("{program:?} did not end within {PROGRAM_TIMEOUT:?}")),
+        Ok(Ok(status)) => return Err(ProgramError::Status(status)),
+        Ok(Err(error)) => return Err(ProgramError::Read(error)),
+        Err(_elapsed) => return Err(ProgramError::Timeout),
     }
     let text = String::from_utf8_lossy(&printed);
-    let names: Vec<String> =
-        text.split([' ', '\t', '\r', '\n', ',']).filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    if names.is_empty() { Err(format!("{program:?} names no members")) } else { Ok(names) }
+    let hosts: Vec<String> =
+        text.split([' ', '\t', '\r', '\n', ',']).filter(|host| !host.is_empty()).map(str::to_owned).collect();
+    if hosts.is_empty() { Err(ProgramError::NoOutput) } else { Ok(hosts) }
 }
 
-/// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=…` among the names. Only for those of the configuration:
-/// over HTTP, anyone could run programs or use the agent's cloud credentials.
-///
-/// # Errors
-/// As [`resolve`]; also when a program or a provider fails.
-pub async fn resolve_configured(
-    names: &[String],
-    facts: &Arc<Facts>,
-    neighbours: &MdnsDiscovery,
-) -> Result<Vec<SocketAddr>, String> {
-    resolve(&discover(names, facts, neighbours).await?, facts.config.ports.serf_lan).await
-}
-
-/// Replaces programs and providers by the names that they find.
-pub(crate) async fn discover(
-    names: &[String],
-    facts: &Arc<Facts>,
-    neighbours: &MdnsDiscovery,
-) -> Result<Vec<String>, String> {
-    let mut hosts = Vec::new();
-    let mut problems = Vec::new();
-    for name in names {
-        match name.strip_prefix("exec=") {
-            None if name.split_whitespace().any(|word| word == "provider=mdns") => {
-                match neighbours.find(name, facts).await {
-                    Ok(found) => hosts.extend(found.iter().map(SocketAddr::to_string)),
-                    Err(problem) => problems.push(problem),
-                }
-            }
-            None if name.contains("provider=") => match lictor_cloud::discover(name).await {
-                Ok(found) => hosts.extend(found),
-                Err(error) => problems.push(format!("{:?}: {error}", lictor_base::redact::join_entry(name))),
-            },
-            None => hosts.push(name.clone()),
-            Some(command) => match run_program(command).await {
-                Ok(names) => hosts.extend(names),
-                Err(problem) => problems.push(problem),
-            },
-        }
-    }
-    if hosts.is_empty() {
-        return Err(problems.join("; "));
-    }
-    problems.iter().for_each(|problem| tracing::warn!("joining without {problem}"));
-    Ok(hosts)
-}
-
-/// Turns `host`, `host:port`, `ip`, `ip:port`, `[v6]` and `[v6]:port` into addresses.
-///
-/// # Errors
-/// A sentence that names every name that could not be resolved, when none could.
-pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, String> {
+/// Turns `host`, `host:port`, `ip`, `ip:port`, `[v6]` and `[v6]:port` into addresses. Fails only if none resolves.
+pub async fn resolve(entries: &[String], port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
+    let results = join_all(entries.iter().map(|entry| resolve_one(entry, port))).await;
     let mut found = Vec::new();
-    let mut problems = Vec::new();
-    for (name, result) in names.iter().zip(join_all(names.iter().map(|name| resolve_one(name, port))).await) {
+    let mut errors = Vec::new();
+    for (entry, result) in entries.iter().zip(results) {
         match result {
             Ok(addresses) => found.extend(addresses),
-            Err(problem) => {
-                problems.push(format!("{:?} does not resolve: {problem}", lictor_base::redact::join_entry(name)))
-            }
+            Err(cause) => errors.push(EntryError::Host { entry: redact::join_entry(entry), cause }),
         }
     }
     if found.len() > ADDRESSES_MAX {
@@ -121,14 +162,11 @@ pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, Str
         Rng::new(clock::now().0).shuffle(&mut found);
         found.truncate(ADDRESSES_MAX);
     }
-    if found.is_empty() { Err(problems.join("; ")) } else { Ok(found) }
+    if found.is_empty() { Err(ResolveError(errors)) } else { Ok(found) }
 }
 
-async fn resolve_one(name: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
-    let (host, port) =
-        split(name).filter(|parts| *parts != ("", None)).ok_or("it is not a host with an optional port")?;
+async fn resolve_one(entry: &str, default_port: u16) -> Result<Vec<SocketAddr>, HostError> {
+    let (host, port) = split(entry).filter(|parts| *parts != ("", None)).ok_or(HostError::Syntax)?;
     let found = timeout(RESOLVE_TIMEOUT, lookup(host, port.unwrap_or(default_port), Duration::MAX)).await;
-    found
-        .map_err(|_late| format!("no name server answered within {RESOLVE_TIMEOUT:?}"))?
-        .map_err(|error| error.to_string())
+    found.map_err(|_elapsed| HostError::Timeout)?.map_err(HostError::Lookup)
 }

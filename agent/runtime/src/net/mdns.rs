@@ -1,12 +1,13 @@
 //! Finds members in the local network by multicast DNS (RFC 6762, 6763), and makes this agent findable.
 
 use lictor_base::sync::lock;
-use lictor_base::time::parse_duration;
+use lictor_base::time::{BadDuration, parse_duration};
 use lictor_config::facts::Facts;
 use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::task::JoinError;
 
 /// The service under which agents are announced and looked for, unless `service=` names another.
 const SERVICE: &str = "_lictor._tcp";
@@ -17,6 +18,19 @@ const SERVICE_NAME_MAX: u8 = 30;
 /// The property by which agents tell their datacenter.
 const DATACENTER: &str = "datacenter";
 
+/// Why multicast DNS finds no agent.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MdnsError {
+    #[error("{entry:?}: {key:?} is not known; write service=, domain= or timeout=")]
+    UnknownKey { entry: String, key: String },
+    #[error(transparent)]
+    Timeout(#[from] BadDuration),
+    #[error("{entry:?}: {cause}")]
+    Search { entry: String, cause: mdns_sd::Error },
+    #[error(transparent)]
+    Panic(#[from] JoinError),
+}
+
 /// What to look for: `provider=mdns`, and any of `service=`, `domain=` and `timeout=`.
 #[derive(Debug, PartialEq, Eq)]
 struct Query {
@@ -25,7 +39,7 @@ struct Query {
 }
 
 impl Query {
-    fn read(entry: &str) -> Result<Self, String> {
+    fn read(entry: &str) -> Result<Self, MdnsError> {
         let mut service = SERVICE;
         let mut domain = "local";
         let mut timeout = TIMEOUT;
@@ -34,11 +48,11 @@ impl Query {
                 Some(("provider", "mdns")) => {}
                 Some(("service", name)) => service = name,
                 Some(("domain", name)) => domain = name.trim_matches('.'),
-                Some(("timeout", span)) => timeout = parse_duration(span).map_err(|bad| bad.to_string())?,
+                Some(("timeout", span)) => timeout = parse_duration(span)?,
                 _ => {
                     let entry = lictor_base::redact::join_entry(entry);
-                    let name = word.split('=').next().unwrap_or_default();
-                    return Err(format!("{entry:?}: {name:?} is not known; write service=, domain= or timeout="));
+                    let key = word.split('=').next().unwrap_or_default().to_owned();
+                    return Err(MdnsError::UnknownKey { entry, key });
                 }
             }
         }
@@ -67,15 +81,12 @@ impl std::fmt::Debug for MdnsDiscovery {
 impl MdnsDiscovery {
     /// The gossip addresses of the other agents in this datacenter that answer. The server that begins a cluster finds
     /// itself, as it has none to join.
-    ///
-    /// # Errors
-    /// A sentence that says why there are none.
-    pub async fn find(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, String> {
+    pub(crate) async fn discover(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, MdnsError> {
         let query = Query::read(entry)?;
-        let neighbours = self.clone();
+        let discovery = self.clone();
         let facts = Arc::clone(facts);
-        let found = tokio::task::spawn_blocking(move || neighbours.search(&query, &facts)).await;
-        found.map_err(|broken| broken.to_string())?.map_err(|error| format!("{entry:?}: {error}"))
+        let found = tokio::task::spawn_blocking(move || discovery.search(&query, &facts)).await;
+        found?.map_err(|cause| MdnsError::Search { entry: entry.to_owned(), cause })
     }
 
     /// Announces this agent under a service, unless it is announced already.
@@ -134,11 +145,13 @@ mod tests {
 
     #[test]
     fn an_entry_says_what_to_look_for() {
+        let read = |entry| Query::read(entry).expect("a valid entry");
         let query =
-            |service: &str, seconds| Ok(Query { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
-        assert_eq!(Query::read("provider=mdns"), query("_lictor._tcp.local.", 5));
-        assert_eq!(Query::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), query("_a._tcp.x.", 2));
-        assert_eq!(Query::read("provider=mdns service=consul"), query("_consul._tcp.local.", 5));
-        assert!(Query::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
+            |service: &str, seconds| Query { service: service.to_owned(), timeout: Duration::from_secs(seconds) };
+        assert_eq!(read("provider=mdns"), query("_lictor._tcp.local.", 5));
+        assert_eq!(read("provider=mdns service=_a._tcp domain=x. timeout=2s"), query("_a._tcp.x.", 2));
+        assert_eq!(read("provider=mdns service=consul"), query("_consul._tcp.local.", 5));
+        let error = Query::read("provider=mdns v6=true").expect_err("unknown");
+        assert!(error.to_string().contains("\"v6\" is not known"));
     }
 }

@@ -1,9 +1,16 @@
 //! Receives a set of signals.
 
-use nix::sys::signal::Signal;
+pub use nix::sys::signal::Signal;
+
 use std::io;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
+
+/// What an agent does on a signal.
+pub(crate) const RELOAD: Signal = Signal::SIGHUP;
+pub(crate) const DUMP_METRICS: Signal = Signal::SIGUSR1;
+pub(crate) const INTERRUPT: Signal = Signal::SIGINT;
+pub(crate) const TERMINATE: Signal = Signal::SIGTERM;
 
 /// Whether this process ignores a signal. Always false without Linux's `/proc`.
 pub fn is_ignored(signal: Signal) -> bool {

@@ -7,12 +7,12 @@ use crate::handle::mailbox::Lane;
 use crate::limits::connections::ConnectionLimiter;
 use crate::os::{clock, service_manager};
 use crate::rpc::claims;
-use crate::serve::dns::{self, Staleness};
+use crate::serve::dns::{self, DomainError, Staleness};
 use crate::serve::grpc;
 use crate::serve::http::local::LocalApi;
 use crate::settings;
 use crate::telemetry::log::SetLevel;
-use crate::tls::Tls;
+use crate::tls::{Tls, TlsError};
 use arc_swap::ArcSwap;
 use lictor_api::conditions::Source;
 use lictor_base::metrics::Telemetry;
@@ -74,6 +74,17 @@ pub trait ConfigSource: Send {
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}
 }
 
+/// Why a valid configuration cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Domain(#[from] DomainError),
+    #[error("the agent is too busy to take {0}: try again")]
+    Busy(&'static str),
+}
+
 /// The parts of a running agent that take new settings without the agent's thread.
 pub struct Reloadable {
     pub dispatcher: Arc<Dispatcher>,
@@ -85,16 +96,14 @@ pub struct Reloadable {
 }
 
 impl Reloadable {
-    /// # Errors
-    /// When a domain for DNS is not valid.
     pub(crate) fn with_options(
         dispatcher: &Arc<Dispatcher>,
         config: &Resolved,
         options: &Options,
         log_level: SetLevel,
         tls: Arc<Tls>,
-    ) -> Result<Self, String> {
-        claims::configure(&dispatcher.handle, &config.tls, &tls).map_err(|error| error.to_string())?;
+    ) -> Result<Self, ApplyError> {
+        claims::configure(&dispatcher.handle, &config.tls, &tls)?;
         dispatcher.followed.lock().configure(&config.dns_config);
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
@@ -117,7 +126,7 @@ impl Reloadable {
                     tracing::info!("configuration reloaded; changed: [{}]", reloaded.applied.join(", "));
                     reloaded
                 }
-                Err(problem) => Reloaded { refused: vec![problem], ..Reloaded::default() },
+                Err(error) => Reloaded { refused: vec![error.to_string()], ..Reloaded::default() },
             },
             Err(refused) => refused,
         };
@@ -133,48 +142,59 @@ impl Reloadable {
         reloaded
     }
 
-    async fn apply(&self, config: &Resolved, options: &Options) -> Result<(), String> {
+    async fn apply(&self, config: &Resolved, options: &Options) -> Result<(), ApplyError> {
         let handle = &self.dispatcher.handle;
         let facts = &handle.facts;
         let owned = settings::owned_settings(config, facts.node_id);
-        self.tls.reload(&config.tls).map_err(|error| error.to_string())?;
+        self.tls.reload(&config.tls)?;
         grpc::configure_tls(&facts.config, options.grpc(), &self.tls);
-        claims::configure(handle, &config.tls, &self.tls).map_err(|error| error.to_string())?;
+        claims::configure(handle, &config.tls, &self.tls)?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
-        sent.map_err(|_full| "the agent is too busy to take the TLS settings: try again".to_owned())?;
-        // The domains are part of every name in use; like the node's name they stay until the next start.
-        let old = self.dns.load();
-        let domain = old.domain.clone();
-        let alt_domain = old.alt_domain.clone();
-        let node = old.node.clone();
-        let datacenter = old.datacenter.clone();
-        let cookies = old.cookies.clone();
-        let ages = Arc::clone(&old.ages);
-        let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
-        self.dns.store(Arc::new(lictor_dns::Settings { domain, alt_domain, node, datacenter, cookies, ages, ..new }));
+        sent.map_err(|_full| ApplyError::Busy("the TLS settings"))?;
+        self.apply_dns(config, options)?;
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);
         self.connections.limit(config.limits.http_max_conns_per_client);
         self.dispatcher.state.monitoring().configure(options.monitor().clone());
         self.dispatcher.rates.set(config.limits.rates);
-        // Where metrics are sent, and what their names begin with, stays until the next start.
-        let telemetry = Telemetry {
-            filters: config.telemetry.filters.clone(),
-            filter_default: config.telemetry.filter_default,
-            ..facts.config.telemetry.clone()
-        };
-        handle.telemetry.store(Arc::new(telemetry));
+        self.apply_metric_filters(&config.telemetry);
         (self.log_level)(config.log.level);
         self.dispatcher.configure_tokens(config.acl.tokens.clone(), clock::now() + TIMEOUT).await;
         match handle.configure(owned, Arc::clone(&config.debug), clock::now() + TIMEOUT).await {
             Answer::Done => Ok(()),
-            _ => Err("the agent is too busy to take the definitions of services and checks: try again".to_owned()),
+            _ => Err(ApplyError::Busy("the definitions of services and checks")),
         }
+    }
+
+    /// The domains are part of every name in use, so like the node's name they stay until the next start.
+    fn apply_dns(&self, config: &Resolved, options: &Options) -> Result<(), DomainError> {
+        let old = self.dns.load_full();
+        let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
+        self.dns.store(Arc::new(lictor_dns::Settings {
+            domain: old.domain.clone(),
+            alt_domain: old.alt_domain.clone(),
+            node: old.node.clone(),
+            datacenter: old.datacenter.clone(),
+            cookies: old.cookies.clone(),
+            ages: Arc::clone(&old.ages),
+            ..new
+        }));
+        Ok(())
+    }
+
+    /// The receivers of metrics and the prefix of their names stay until the next start.
+    fn apply_metric_filters(&self, new: &Telemetry) {
+        let handle = &self.dispatcher.handle;
+        handle.telemetry.store(Arc::new(Telemetry {
+            filters: new.filters.clone(),
+            filter_default: new.filter_default,
+            ..handle.facts.config.telemetry.clone()
+        }));
     }
 }
 
 /// Blocks while the host names of recursors are resolved.
-fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Settings, String> {
+fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Settings, DomainError> {
     let mut settings = dns::settings(&config.dns_config, config)?;
     let resolve = |host: &str, port| (host, port).to_socket_addrs().map(Iterator::collect);
     settings.recursors.servers = config.recursors(options, resolve, |warning| tracing::warn!("{warning}"));

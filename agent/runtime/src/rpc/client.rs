@@ -12,7 +12,7 @@ use crate::handle::mailbox::Lane;
 use crate::limits::budget::Budget;
 use crate::limits::pacing::{self, Pacer};
 use crate::os::{clock, task};
-use crate::tls::{self, Tls};
+use crate::tls::{self, ConnectError, Tls};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -260,7 +260,7 @@ impl Client {
     async fn open(
         &self,
         class: Class,
-        connect: impl Future<Output = Result<Option<Box<dyn tls::Stream>>, String>>,
+        connect: impl Future<Output = Result<Box<dyn tls::Stream>, ConnectError>>,
     ) -> Result<Sender, Failed> {
         let permit = Arc::downgrade(&self.permit.load());
         let (timeout, frame_max) = match class {
@@ -269,9 +269,9 @@ impl Client {
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
         let stream = match tokio::time::timeout(timeout, connect).await {
-            Ok(Ok(Some(stream))) => stream,
-            Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
-            Ok(Err(reason)) => return Err(Failed::Refused(reason)),
+            Ok(Ok(stream)) => stream,
+            Ok(Err(ConnectError::Unreachable(_))) | Err(_) => return Err(Failed::NotSent),
+            Ok(Err(error)) => return Err(Failed::Refused(error.to_string())),
         };
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())

@@ -15,15 +15,17 @@ use std::hash::RandomState;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What answers follow, from the configuration.
-///
-/// # Errors
-/// A domain that is no name of DNS.
-pub fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns::Settings, String> {
+/// `domain` or `alt_domain` is not a valid name in DNS.
+#[derive(Debug, thiserror::Error)]
+#[error("domain {0:?} is no domain name: correct domain or alt_domain")]
+pub struct DomainError(String);
+
+/// The settings of the DNS server.
+pub(crate) fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns::Settings, DomainError> {
     let domain = |name: &str| {
         // `lictor_dns::domain` refuses the root, which Consul allows.
         (if name == "." { name.parse().ok() } else { lictor_dns::domain(name) })
-            .ok_or_else(|| format!("domain {name:?} is no domain name: correct domain or alt_domain"))
+            .ok_or_else(|| DomainError(name.to_owned()))
     };
     Ok(lictor_dns::Settings {
         domain: domain(&dns.domain)?,
@@ -58,7 +60,7 @@ pub fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns::Settin
     })
 }
 
-/// The rows behind answers.
+/// Gives the DNS server the catalog's rows, from this server's replica or a client agent's cache.
 #[derive(Debug)]
 pub struct DnsSource {
     dispatcher: Arc<Dispatcher>,

@@ -37,8 +37,8 @@ pub fn start(
     let (sender, jobs) = channel();
     let disk = Disk { storage: Some(storage), reopen, handle, compacting: None };
     let thread = std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
-        if let Err(problem) = disk.run(&jobs) {
-            fatal(problem);
+        if let Err(error) = disk.run(&jobs) {
+            fatal(error.to_string());
         }
     })?;
     Ok((sender, thread))
@@ -54,7 +54,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn run(mut self, jobs: &Receiver<Job>) -> Result<(), String> {
+    fn run(mut self, jobs: &Receiver<Job>) -> Result<(), WriteError> {
         let mut busy = true;
         loop {
             let first = if busy { jobs.try_recv() } else { jobs.recv().map_err(|_gone| TryRecvError::Disconnected) };
@@ -69,7 +69,7 @@ impl Disk {
 
     /// Does one step of preallocation and compaction, which no write waits for. When the disk is full it stops until
     /// the next write succeeds.
-    fn maintain(&mut self) -> Result<bool, String> {
+    fn maintain(&mut self) -> Result<bool, WriteError> {
         match self.storage.as_mut().map(|storage| storage.go_on()) {
             Some(Ok(true)) => {
                 self.compacting.get_or_insert_with(clock::now);
@@ -88,13 +88,13 @@ impl Disk {
                 self.storage = None;
                 Ok(false)
             }
-            Some(Err(error)) => Err(error.to_string()),
+            Some(Err(error)) => Err(error),
             None => Ok(false),
         }
     }
 
     /// Writes all queued batches as one.
-    fn write_batch(&mut self, first: Job, jobs: &Receiver<Job>) -> Result<(), String> {
+    fn write_batch(&mut self, first: Job, jobs: &Receiver<Job>) -> Result<(), WriteError> {
         let mut batch = vec![first];
         batch.extend(jobs.try_iter().take(BATCHES_MAX));
         let sync = batch.iter().any(|job| job.sync);
@@ -108,7 +108,7 @@ impl Disk {
     }
 
     /// Writes, and retries as long as the disk is full.
-    fn write(&mut self, writes: &[Write], states: &States, sync: bool, first: u64) -> Result<(), String> {
+    fn write(&mut self, writes: &[Write], states: &States, sync: bool, first: u64) -> Result<(), WriteError> {
         loop {
             if self.storage.is_none() {
                 match (self.reopen)() {
@@ -125,7 +125,7 @@ impl Disk {
                     return Ok(());
                 }
                 Some(Err(error @ WriteError::Full(_))) => tracing::error!("{error}"),
-                Some(Err(error)) => return Err(error.to_string()),
+                Some(Err(error)) => return Err(error),
                 None => {}
             }
             self.storage = None;

@@ -11,6 +11,25 @@ use lictor_gossip::Key;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// A keyring file that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}; mend it, or remove it so that `encrypt` counts", path.display())]
+pub struct KeyringError {
+    path: PathBuf,
+    cause: KeyringDefect,
+}
+
+/// Has no error of the parsers, since those may quote a key.
+#[derive(Debug, thiserror::Error)]
+enum KeyringDefect {
+    #[error("{0}")]
+    Io(io::Error),
+    #[error("it is no list of keys in JSON")]
+    Syntax,
+    #[error("a key is not 16, 24 or 32 bytes in base64")]
+    Key,
+}
+
 /// The copy of `encrypt`.
 const CONFIGURED: &str = "serf/configured.keyring";
 
@@ -19,7 +38,7 @@ fn file(data_dir: &Path) -> PathBuf {
 }
 
 /// The keys that an agent starts with.
-pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
+pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = &config.data_dir else { return Ok(configured) };
     let copy = dir.join(CONFIGURED);
@@ -57,10 +76,7 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
 }
 
 /// The keys that an agent would start with. Nothing is written or logged.
-///
-/// # Errors
-/// Which file cannot be used, and what to do.
-pub fn peek(config: &Resolved) -> Result<Vec<Key>, String> {
+pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) else { return Ok(configured) };
     match read(dir)? {
@@ -70,29 +86,24 @@ pub fn peek(config: &Resolved) -> Result<Vec<Key>, String> {
     }
 }
 
-/// The kept keys; none if they were never changed.
-///
-/// # Errors
-/// Which file cannot be used, and what to do.
-pub fn read(data_dir: &Path) -> Result<Vec<Key>, String> {
+/// The persisted keys; none if they were never changed.
+pub fn read(data_dir: &Path) -> Result<Vec<Key>, KeyringError> {
     read_file(&file(data_dir))
 }
 
-fn read_file(path: &Path) -> Result<Vec<Key>, String> {
-    let unusable = |why: &str| format!("{}: {why}; mend it, or remove it so that `encrypt` counts", path.display());
+fn read_file(path: &Path) -> Result<Vec<Key>, KeyringError> {
+    let unusable = |cause| KeyringError { path: path.to_owned(), cause };
     let text = match std::fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(unusable(&error.to_string())),
+        Err(error) => return Err(unusable(KeyringDefect::Io(error))),
     };
-    // The errors themselves may show what they found.
-    let keys: Vec<String> =
-        serde_json::from_slice(&text).map_err(|_secret| unusable("it is no list of keys in JSON"))?;
+    let keys: Vec<String> = serde_json::from_slice(&text).map_err(|_secret| unusable(KeyringDefect::Syntax))?;
     let key = |text: &String| Key::from(lictor_config::encoding::base64(text).ok()?).checked().ok();
-    keys.iter().map(key).collect::<Option<_>>().ok_or_else(|| unusable("a key is not 16, 24 or 32 bytes in base64"))
+    keys.iter().map(key).collect::<Option<_>>().ok_or_else(|| unusable(KeyringDefect::Key))
 }
 
-/// Keeps these keys for the next start.
+/// Persists these keys for the next start.
 ///
 /// # Errors
 /// When the file cannot be written; the old one stays.
@@ -114,12 +125,12 @@ mod tests {
     fn keys_are_kept_for_the_agent_alone() {
         let dir = std::env::temp_dir().join(format!("lictor-keyring-{}", std::process::id()));
         let keys = [Key::from(vec![1; 16]), Key::from(vec![2; 32])];
-        assert_eq!(read(&dir), Ok(Vec::new()));
+        assert_eq!(read(&dir).expect("no file"), []);
         write(&dir, &keys).expect("written");
-        assert_eq!(read(&dir).as_deref(), Ok(keys.as_slice()));
+        assert_eq!(read(&dir).expect("readable"), keys);
         assert_eq!(std::fs::metadata(file(&dir)).expect("there").permissions().mode() & 0o777, 0o600);
         std::fs::write(file(&dir), "[\"c2VjcmV0\" 7").expect("written");
-        let refused = read(&dir).expect_err("damaged");
+        let refused = read(&dir).expect_err("damaged").to_string();
         assert!(refused.contains("local.keyring") && !refused.contains("c2VjcmV0"), "{refused}");
         std::fs::remove_dir_all(&dir).expect("cleaned");
     }

@@ -3,7 +3,7 @@
 use super::datadir::{self, DataDir};
 use super::disk::Reopen;
 use lictor_catalog::Store;
-use lictor_catalog::store::Restore;
+use lictor_catalog::store::{Damaged, Restore};
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
@@ -11,11 +11,25 @@ use lictor_consensus::store::{
     SegmentOptions, Shown, Storage, Volatile, open_log, reopen_log,
 };
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 /// Cache size of the log store in bytes. It is small because the log is read only at the start.
 const STORE_CACHE: usize = 1 << 20;
+
+/// Why the log store cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LogStoreError {
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{}: the stored catalog is damaged ({cause}). {REBUILD}", path.display())]
+    Catalog { path: PathBuf, cause: Damaged },
+    /// The log that this server was writing was removed or replaced.
+    #[error("{}: the log of this server is gone; put it back", path.display())]
+    Gone { path: PathBuf },
+    #[error("cannot generate random numbers: {0}")]
+    Random(io::Error),
+}
 
 /// A log store, and what it held.
 pub(crate) struct OpenLog {
@@ -29,7 +43,7 @@ pub(crate) struct OpenLog {
 }
 
 /// Opens the log store, or an empty one in memory for `-dev`. `joins`: other servers may be able to replace a lost log.
-pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, joins: bool) -> Result<OpenLog, String> {
+pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, joins: bool) -> Result<OpenLog, LogStoreError> {
     let fresh = fresh_engine()?;
     let log = match data_dir {
         None => OpenLog {
@@ -41,13 +55,12 @@ pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, joins: bool) -> Resul
         },
         Some(dir) => {
             let path = dir.log_store();
-            let (log, found) =
-                open_store(&path, StoreIdentity { fresh, node }, joins).map_err(|error| error.to_string())?;
+            let (log, found) = open_store(&path, StoreIdentity { fresh, node }, joins)?;
             let store = recover_state(&log, &path)?;
             if found.log.is_empty() && store.index().0 == 0 {
                 super::takeover::warn_of_server_log(dir.path());
             }
-            let has_orphans = has_orphans(&path).map_err(|cause| unreadable(&path, cause).to_string())?;
+            let has_orphans = has_orphans(&path).map_err(|cause| unreadable(&path, cause))?;
             OpenLog { integrity: log.integrity(), storage: Box::new(log), found, store, has_orphans }
         }
     };
@@ -65,8 +78,8 @@ fn unreadable(path: &Path, cause: io::Error) -> OpenError {
     OpenError::Io { path: Shown(path.to_owned()), cause }
 }
 
-fn fresh_engine() -> Result<EngineId, String> {
-    let bytes = datadir::random().map_err(|error| format!("cannot generate random numbers: {error}"))?;
+fn fresh_engine() -> Result<EngineId, LogStoreError> {
+    let bytes = datadir::random().map_err(LogStoreError::Random)?;
     // Zero stands for no engine.
     Ok(EngineId(u64::from_le_bytes(bytes).max(1)))
 }
@@ -114,34 +127,35 @@ fn options(database: &Path) -> SegmentOptions {
     SegmentOptions { directory: Box::new(FileDirectory::beside(database)), segment_bytes: SEGMENT_BYTES, migrate: true }
 }
 
-fn recover_state(log: &LogStore, path: &Path) -> Result<Store, String> {
-    let damaged = |cause: String| format!("{}: the stored catalog is damaged ({cause}). {REBUILD}", path.display());
+fn recover_state(log: &LogStore, path: &Path) -> Result<Store, LogStoreError> {
+    let damaged = |cause| LogStoreError::Catalog { path: path.to_owned(), cause };
     let mut restore = Restore::new();
     let mut empty = true;
-    for chunk in log.chunks().map_err(|error| error.to_string())? {
+    for chunk in log.chunks()? {
         empty = false;
-        let chunk = chunk.map_err(|error| error.to_string())?;
-        restore.feed(&chunk).map_err(|error| damaged(error.to_string()))?;
+        restore.feed(&chunk?).map_err(damaged)?;
     }
-    if empty { Ok(Store::default()) } else { restore.finish().map_err(|error| damaged(error.to_string())) }
+    if empty { Ok(Store::default()) } else { restore.finish().map_err(damaged) }
 }
 
 /// Reopens the log that this agent writes. It is never created anew: an empty log would have forgotten votes and
 /// entries that other servers rely on.
-pub(crate) fn reopening(data_dir: Option<&DataDir>, node: Uuid, engine: Option<EngineId>) -> Reopen {
+pub(crate) fn reopening(data_dir: Option<&DataDir>, node: Uuid, engine: EngineId) -> Reopen {
     let path = data_dir.map(DataDir::log_store);
-    Box::new(move || {
-        let Some(path) = &path else { return Ok(Box::new(Volatile)) };
-        let other = || format!("{}: the log of this server is gone; put it back", path.display());
-        if !datadir::has_content(path) {
-            return Err(other());
-        }
-        let identity = StoreIdentity { fresh: fresh_engine()?, node };
-        let reopened =
-            FileBackend::open(path).and_then(|file| reopen_log(file, options(path), path, identity, STORE_CACHE));
-        let (log, found) = reopened.map_err(|error| error.to_string())?;
-        if Some(found.engine) == engine { Ok(Box::new(log)) } else { Err(other()) }
+    Box::new(move || match &path {
+        Some(path) => Ok(Box::new(reopen(path, node, engine).map_err(|error| error.to_string())?)),
+        None => Ok(Box::new(Volatile)),
     })
+}
+
+fn reopen(path: &Path, node: Uuid, engine: EngineId) -> Result<LogStore, LogStoreError> {
+    let gone = || LogStoreError::Gone { path: path.to_owned() };
+    if !datadir::has_content(path) {
+        return Err(gone());
+    }
+    let identity = StoreIdentity { fresh: fresh_engine()?, node };
+    let (log, found) = reopen_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    if found.engine == engine { Ok(log) } else { Err(gone()) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The agent's own tokens, as they were set over the API: kept in the data directory if `acl.enable_token_persistence` says
-//! so. They count more than those of the configuration.
+//! The agent's own tokens, as they were set over the API. They are persisted in the data directory if
+//! `acl.enable_token_persistence` is set, and take precedence over those of the configuration.
 //!
 //! The file is Consul's: `{"default": "…", "agent": "…"}`.
 
@@ -7,12 +7,27 @@ use super::datadir::replace;
 use lictor_catalog::model::Secret;
 use lictor_config::{AgentToken, AgentTokens};
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The tokens by their names in the API.
 const FILE: &str = "acl-tokens.json";
 
-/// Where tokens are kept, and those that are.
+const REMEDY: &str = "mend it, or remove it and set the tokens again: set-agent-token";
+
+/// Why the file of tokens cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenFileError {
+    #[error("{}: {cause}; {REMEDY}", path.display())]
+    Read { path: PathBuf, cause: io::Error },
+    /// Has only the line, since the parser's error may quote a token.
+    #[error("{}: line {line} is no list of tokens in JSON; {REMEDY}", path.display())]
+    Syntax { path: PathBuf, line: usize },
+    #[error("the token counts, but not after a restart: {} cannot be written: {cause}", path.display())]
+    Write { path: PathBuf, cause: io::Error },
+}
+
+/// The file of tokens, and its content.
 #[derive(Debug)]
 pub struct TokenFile {
     path: PathBuf,
@@ -21,21 +36,13 @@ pub struct TokenFile {
 
 impl TokenFile {
     /// Reads the tokens in this data directory.
-    ///
-    /// # Errors
-    /// Which file cannot be used, why, and what to do.
-    pub fn open(data_dir: &Path) -> Result<Self, String> {
+    pub(crate) fn load(data_dir: &Path) -> Result<Self, TokenFileError> {
         let path = data_dir.join(FILE);
-        let unusable = |why: String| {
-            format!("{}: {why}; mend it, or remove it and set the tokens again: set-agent-token", path.display())
-        };
         let mut tokens: BTreeMap<String, String> = match std::fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| {
-                // Not the error itself: it may show what it found.
-                unusable(format!("line {} is no list of tokens in JSON", error.line()))
-            })?,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(unusable(error.to_string())),
+            Ok(text) => serde_json::from_slice(&text)
+                .map_err(|error| TokenFileError::Syntax { path: path.clone(), line: error.line() })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            Err(cause) => return Err(TokenFileError::Read { path, cause }),
         };
         // Its name up to Consul 1.10.
         if let Some(recovery) = tokens.remove("agent_master") {
@@ -44,7 +51,7 @@ impl TokenFile {
         Ok(Self { path, tokens })
     }
 
-    /// Puts the kept tokens in place of those of the configuration.
+    /// Puts the persisted tokens in place of those of the configuration.
     pub fn apply(&self, tokens: &mut AgentTokens) {
         for (which, name) in AgentToken::ALL {
             if let Some(stored) = self.tokens.get(name) {
@@ -53,21 +60,16 @@ impl TokenFile {
         }
     }
 
-    /// Keeps a token; an empty one is kept no longer.
-    ///
-    /// # Errors
-    /// Which file could not be written, and why.
-    pub fn keep(&mut self, which: AgentToken, secret: &Secret) -> Result<(), String> {
+    /// Persists a token. An empty secret removes it.
+    pub(crate) fn store(&mut self, which: AgentToken, secret: &Secret) -> Result<(), TokenFileError> {
         let Some((_, name)) = AgentToken::ALL.into_iter().find(|(token, _)| *token == which) else { return Ok(()) };
         if secret.reveal().is_empty() {
             self.tokens.remove(name);
         } else {
             self.tokens.insert(name.to_owned(), secret.reveal().to_owned());
         }
-        let text = serde_json::to_vec(&self.tokens).map_err(|error| error.to_string())?;
-        replace(&self.path, &text).map_err(|error| {
-            format!("the token counts, but not after a restart: {} cannot be written: {error}", self.path.display())
-        })
+        let write = || replace(&self.path, &serde_json::to_vec(&self.tokens)?);
+        write().map_err(|cause| TokenFileError::Write { path: self.path.clone(), cause })
     }
 }
 

@@ -13,8 +13,18 @@ use lictor_base::escape;
 use lictor_base::sync::lock;
 use lictor_config::AuditFile;
 use serde::Serialize;
+use std::io;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+
+/// A file of the audit log cannot be written. An agent does not start without it.
+#[derive(Debug, thiserror::Error)]
+#[error("audit.sink: {} cannot be written: {cause}", path.display())]
+pub(crate) struct AuditError {
+    path: PathBuf,
+    cause: io::Error,
+}
 
 /// The files of the audit log.
 #[derive(Debug)]
@@ -74,15 +84,12 @@ impl Drop for Line<'_> {
 }
 
 impl Audit {
-    /// Begins new files.
-    ///
-    /// # Errors
-    /// Which file cannot be written: an agent that cannot keep its audit log does not start.
-    pub fn open(files: &[AuditFile]) -> Result<Option<Self>, String> {
+    /// Starts new files. `None` if no audit log is configured.
+    pub(crate) fn create(files: &[AuditFile]) -> Result<Option<Self>, AuditError> {
         let open = |file: &AuditFile| {
             LogFile::open(&file.path, &file.rotation)
                 .map(Mutex::new)
-                .map_err(|error| format!("audit.sink: {} cannot be written: {error}", file.path.display()))
+                .map_err(|cause| AuditError { path: file.path.clone(), cause })
         };
         let files = files.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         Ok((!files.is_empty()).then_some(Self(files)))

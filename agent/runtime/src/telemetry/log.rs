@@ -7,7 +7,8 @@ use crate::console::{self, format};
 use lictor_base::cause::cause;
 use lictor_config::{LogConfig, LogLevel};
 use std::fmt;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
@@ -53,24 +54,35 @@ fn targets(level: LogLevel) -> Targets {
 /// Changes the level of the log while it is written.
 pub type SetLevel = Box<dyn Fn(LogLevel) + Send>;
 
+/// Access to the log of this process, once it has started.
+pub struct LogHandle {
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) set_level: SetLevel,
+}
+
+/// Why the log cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    #[error("cannot start the log: {}", cause(.0))]
+    Queue(io::Error),
+    #[error("log_file {}: {}; give a path that it may write to", path.display(), cause(error))]
+    File { path: PathBuf, error: io::Error },
+    #[error("enable_syslog: {0}")]
+    Syslog(io::Error),
+}
+
 /// Starts logging to standard output, to files, and to the clients of the monitor.
-///
-/// # Errors
-/// When the log file cannot be created, or no socket for the syslog.
-pub fn start(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
-    start_on(BoxMakeWriter::new(std::io::stdout), config)
+pub fn start(config: &LogConfig) -> Result<LogHandle, LogError> {
+    start_on(BoxMakeWriter::new(io::stdout), config)
 }
 
 /// As [`start`], but on standard error, for a process whose standard output belongs to another program.
-///
-/// # Errors
-/// As [`start`].
-pub fn start_on_stderr(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
-    let queue = super::queue::Queue::start().map_err(|error| format!("cannot start the log: {}", cause(&error)))?;
+pub fn start_on_stderr(config: &LogConfig) -> Result<LogHandle, LogError> {
+    let queue = super::queue::Queue::start().map_err(LogError::Queue)?;
     start_on(BoxMakeWriter::new(move || queue.clone()), config)
 }
 
-fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
+fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<LogHandle, LogError> {
     let level = config.level;
     let json = config.json;
     if json {
@@ -79,9 +91,8 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, 
     let writer = match &config.file {
         None => stream,
         Some(path) => {
-            let file = LogFile::open(path, &config.rotation).map_err(|error| {
-                format!("log_file {}: {}; give a path that it may write to", path.display(), cause(&error))
-            })?;
+            let file =
+                LogFile::open(path, &config.rotation).map_err(|error| LogError::File { path: path.clone(), error })?;
             BoxMakeWriter::new(stream.and(Mutex::new(file)))
         }
     };
@@ -95,7 +106,7 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, 
     let monitor_layer = MonitorLayer(Arc::clone(&monitor));
     let (output_filter, output_handle) = reload::Layer::new(targets(level));
     let syslog = config.syslog.map(|syslog| syslog::Sender::new(Path::new(syslog::SOCKET), syslog)).transpose();
-    let syslog = syslog.map_err(|error| format!("enable_syslog: {error}"))?;
+    let syslog = syslog.map_err(LogError::Syslog)?;
     let syslog_error = syslog.as_ref().and_then(|syslog| syslog.test().err());
     let (syslog_filter, syslog_handle) = reload::Layer::new(targets(level));
     let _ = tracing_subscriber::registry()
@@ -106,13 +117,11 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, 
     if let Some(error) = syslog_error {
         tracing::warn!("enable_syslog: nothing listens at {} yet: {error}; start syslog", syslog::SOCKET);
     }
-    Ok((
-        monitor,
-        Box::new(move |level| {
-            drop(output_handle.reload(targets(level)));
-            drop(syslog_handle.reload(targets(level)));
-        }),
-    ))
+    let set_level = Box::new(move |level| {
+        let _ = output_handle.reload(targets(level));
+        let _ = syslog_handle.reload(targets(level));
+    });
+    Ok(LogHandle { monitor, set_level })
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::net::{dial, linger};
 use crate::os::clock;
 use crate::os::throttle::throttled;
 use arc_swap::ArcSwap;
-use contexts::{ServerConnectors, TlsContexts, TlsMaterial};
+use contexts::{TlsContexts, TlsMaterial};
 use files::{OwnCertificate, PortFiles};
 use lictor_api::port::Peer;
 use lictor_base::sync::lock;
@@ -262,35 +262,28 @@ impl Tls {
         (!session.remaining().is_zero()).then_some((Box::new(stream), session))
     }
 
-    /// Opens a connection to a server. `unnamed`: for enrolment, so always over verified TLS, and without the agent's
-    /// certificate, which may have expired.
+    /// Opens a connection to a server of this datacenter, from `source` where that works.
     ///
-    /// # Errors
-    /// `Ok(None)` if there is no answer; a sentence if there is no trust.
-    pub async fn connect(&self, to: SocketAddr, for_enrolment: bool) -> Result<Option<Box<dyn Stream>>, String> {
-        self.connect_from(None, to, for_enrolment).await
-    }
-
-    /// As [`Tls::connect`], from this address where that works.
+    /// A connection `for_enrolment` is always verified, and is made without the agent's certificate, which may have expired.
     #[doc(hidden)]
     pub async fn connect_from(
         &self,
         source: Option<IpAddr>,
         to: SocketAddr,
         for_enrolment: bool,
-    ) -> Result<Option<Box<dyn Stream>>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let contexts = self.contexts.load_full();
-        Self::connect_as(&contexts, contexts.server_name.clone(), || dial::local_server(source, to), to, for_enrolment)
-            .await
+        let dial = || dial::local_server(source, to);
+        Self::connect_as(&contexts, contexts.server_name.clone(), dial, to, for_enrolment).await
     }
 
-    /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
+    /// Opens a connection to a server of another datacenter, whose certificate must name that one.
     pub(crate) async fn connect_remote(
         &self,
         source: Option<IpAddr>,
         to: SocketAddr,
         datacenter: &str,
-    ) -> Result<Option<Box<dyn Stream>>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let contexts = self.contexts.load_full();
         let dial = || async move {
             dial::server(source, to).await.inspect(|stream| pacing::limit_unsent(&SockRef::from(stream)))
@@ -304,28 +297,41 @@ impl Tls {
         dial: impl Fn() -> F,
         to: SocketAddr,
         for_enrolment: bool,
-    ) -> Result<Option<Box<dyn Stream>>, String> {
-        let Ok(stream) = dial().await else { return Ok(None) };
-        let Some(ServerConnectors { with_certificate, for_enrolment: anonymous, required }) = &contexts.connectors
-        else {
-            return match for_enrolment {
-                true => Err(format!("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")),
-                false => Ok(Some(Box::new(stream))),
-            };
+    ) -> Result<Box<dyn Stream>, ConnectError> {
+        let stream = dial().await.map_err(ConnectError::Unreachable)?;
+        let Some(connectors) = &contexts.connectors else {
+            return if for_enrolment { Err(ConnectError::NoAuthority { to }) } else { Ok(Box::new(stream)) };
         };
+        let connector = if for_enrolment { &connectors.for_enrolment } else { &connectors.with_certificate };
         let name = name.unwrap_or_else(|| ServerName::from(to.ip()));
-        match if for_enrolment { anonymous } else { with_certificate }.connect(name, stream).await {
-            Ok(stream) => Ok(Some(Box::new(stream))),
-            // A server without TLS closes the connection too, but goes on listening.
-            Err(error) if error.kind() != io::ErrorKind::InvalidData && *required && dial().await.is_err() => Ok(None),
-            Err(error) if *required || for_enrolment => Err(format!(
-                "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the \
-                 authority the same?",
-                explain(&error)
-            )),
-            Err(_no_tls) => Ok(dial().await.ok().map(|stream| Box::new(stream) as Box<dyn Stream>)),
+        let cause = match connector.connect(name, stream).await {
+            Ok(stream) => return Ok(Box::new(stream)),
+            Err(cause) => cause,
+        };
+        if connectors.required && cause.kind() != io::ErrorKind::InvalidData {
+            // The connection was closed. A server without TLS does that too, but unlike one that has stopped, it still listens.
+            dial().await.map_err(ConnectError::Unreachable)?;
         }
+        if connectors.required || for_enrolment {
+            return Err(ConnectError::Handshake { to, cause });
+        }
+        // TLS is optional here, and the server may have none yet.
+        Ok(Box::new(dial().await.map_err(ConnectError::Unreachable)?))
     }
+}
+
+/// Why there is no connection to a server.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error(transparent)]
+    Unreachable(io::Error),
+    #[error("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")]
+    NoAuthority { to: SocketAddr },
+    #[error(
+        "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the authority the same?",
+        explain(cause)
+    )]
+    Handshake { to: SocketAddr, cause: io::Error },
 }
 
 /// Fails where [`Tls::new`] would, without its warnings.

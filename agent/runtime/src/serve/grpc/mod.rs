@@ -14,8 +14,7 @@ use crate::net::sockets::{self, BindError};
 use crate::tls::Tls;
 use arc_swap::ArcSwap;
 use connection::Server;
-use lictor_config::facts::Facts;
-use lictor_config::{GrpcConfig, HttpAddr, Resolved};
+use lictor_config::{GrpcConfig, HttpAddr, Ports, Resolved};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -73,12 +72,14 @@ impl Listeners {
         Self { plain: bind(config.plain_addresses(), false), encrypted: bind(config.tls_addresses(), true), config }
     }
 
-    /// Removes the ports that are not open from the facts, since schedulers place proxies where `agent/self` names one.
-    pub(crate) fn with_facts(self, facts: Arc<Facts>) -> (Self, Arc<Facts>) {
-        let mut facts = Arc::unwrap_or_clone(facts);
-        facts.config.ports.grpc.take_if(|_| self.plain.is_empty());
-        facts.config.ports.grpc_tls.take_if(|_| self.encrypted.is_empty());
-        (self, Arc::new(facts))
+    /// Schedulers place proxies wherever `agent/self` names a gRPC port, so it must not name one that is closed.
+    pub(crate) fn remove_closed_ports(&self, ports: &mut Ports) {
+        if self.plain.is_empty() {
+            ports.grpc = None;
+        }
+        if self.encrypted.is_empty() {
+            ports.grpc_tls = None;
+        }
     }
 
     pub(crate) fn serve(

@@ -1,0 +1,63 @@
+//! The last stage of the start: serves the sockets that were bound at its beginning.
+
+use crate::driver::gossip::PendingResponses;
+use crate::net::sockets::Sockets;
+use crate::reload::Reloadable;
+use crate::serve::dns::DnsSource;
+use crate::serve::http::server as http;
+use crate::serve::{gossip, rpc};
+use std::io;
+use std::sync::Arc;
+use tokio::net::{TcpListener, UdpSocket, UnixListener};
+use tokio::task::JoinSet;
+
+pub(super) fn serve(
+    tasks: &mut JoinSet<()>,
+    sockets: Sockets,
+    reloadable: &Reloadable,
+    gossip_responses: &Arc<PendingResponses>,
+) -> io::Result<()> {
+    let Reloadable { dispatcher, connections, tls, .. } = reloadable;
+    let handle = &dispatcher.handle;
+
+    let plain = sockets.http.into_iter().map(|listener| (listener, None));
+    let encrypted = sockets.https.into_iter().map(|listener| (listener, Some(Arc::clone(tls))));
+    for (listener, tls) in plain.chain(encrypted) {
+        let listener = TcpListener::from_std(listener)?;
+        tasks.spawn(http::serve_tcp(listener, Arc::clone(dispatcher), Arc::clone(connections), tls));
+    }
+    for listener in sockets.http_unix {
+        tasks.spawn(http::serve_unix(UnixListener::from_std(listener)?, Arc::clone(dispatcher)));
+    }
+
+    serve_dns(tasks, sockets.dns, reloadable);
+
+    tasks.spawn(gossip::receive(UdpSocket::from_std(sockets.gossip_udp)?, Arc::clone(handle)));
+    let gossip_tcp = TcpListener::from_std(sockets.gossip_tcp)?;
+    tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(handle), Arc::clone(gossip_responses)));
+
+    if let Some(listener) = sockets.rpc {
+        tasks.spawn(rpc::serve(TcpListener::from_std(listener)?, Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    Ok(())
+}
+
+fn serve_dns(
+    tasks: &mut JoinSet<()>,
+    addresses: Vec<(Vec<std::net::UdpSocket>, std::net::TcpListener)>,
+    reloadable: &Reloadable,
+) {
+    let source = Arc::new(DnsSource::new(Arc::clone(&reloadable.dispatcher), Arc::clone(&reloadable.staleness)));
+    let settings = Arc::clone(&reloadable.dns);
+    let server = Arc::new(lictor_dns::server::Server::new(move || settings.load_full(), source));
+    for sockets in addresses {
+        let server = Arc::clone(&server);
+        let tls = Arc::clone(&reloadable.tls);
+        tasks.spawn(async move {
+            let admit = move |stream| Arc::clone(&tls).admit_client(stream);
+            if let Err(error) = server.serve(sockets, admit, std::future::pending()).await {
+                tracing::error!("DNS is not served any more: {error}");
+            }
+        });
+    }
+}

@@ -1,0 +1,90 @@
+//! The third stage of the start: opens the stores of the data directory, and reads what earlier runs have left in them.
+
+use super::StartError;
+use super::identity::NodeIdentity;
+use crate::os::clock;
+use crate::settings::role_config;
+use crate::storage::disk::Reopen;
+use crate::storage::peers::Peers;
+use crate::storage::records::{Records, StoredRecords};
+use crate::storage::writer::LocalStore;
+use crate::storage::{duplicate, hold, log_store, takeover};
+use lictor_base::rng::Rng;
+use lictor_config::Resolved;
+use lictor_consensus::store;
+use lictor_core::server::role::{History, Role};
+
+pub(super) struct Storage {
+    pub(super) recovered: RecoveredState,
+    /// The cluster and the members that this agent last knew.
+    pub(super) peers: Peers,
+    /// `None` on a client agent.
+    pub(super) log: Option<ServerLog>,
+    /// For the registrations of this agent. `None` under `-dev`.
+    pub(super) local: Option<LocalStore>,
+}
+
+/// What the state machine starts from.
+#[derive(Default)]
+pub(super) struct RecoveredState {
+    /// A server's replica and its part in consensus.
+    pub(super) role: Option<Role>,
+    /// The services and checks that were registered with this agent.
+    pub(super) registrations: StoredRecords,
+}
+
+/// A server's log store, for the disk thread.
+pub(super) struct ServerLog {
+    pub(super) store: Box<dyn store::Storage>,
+    pub(super) reopen: Reopen,
+}
+
+impl Storage {
+    pub(super) fn open(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Result<Self, StartError> {
+        let peers = config.data_dir.as_deref().map(Peers::read).unwrap_or_default();
+        let mut storage = Self { recovered: RecoveredState::default(), peers, log: None, local: None };
+        if config.server {
+            let (role, log) = open_server_log(config, identity, rng)?;
+            storage.recovered.role = Some(role);
+            storage.log = Some(log);
+        }
+        if let Some(dir) = &identity.data_dir {
+            let (mut records, mut registrations) = Records::open(dir.records())?;
+            registrations.extend(takeover::registrations(dir.path(), &mut records)?);
+            storage.recovered.registrations = registrations;
+            storage.local = Some((dir.path().to_owned(), records));
+        }
+        Ok(storage)
+    }
+}
+
+/// Opens the log store, and starts the server's role from its content.
+fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Result<(Role, ServerLog), StartError> {
+    let data_dir = identity.data_dir.as_ref();
+    if let Some(dir) = data_dir {
+        duplicate::check(dir.path())?;
+    }
+    let has_peers = data_dir.is_some_and(|dir| !dir.peers().is_empty());
+    let has_join_addresses = !config.join.names().is_empty();
+    let log = log_store::open(data_dir, identity.node_id, has_peers || has_join_addresses)?;
+
+    // A server with an empty log must not start a second cluster beside one that it belongs to.
+    let history = if log.has_orphans {
+        History::Log
+    } else if has_peers {
+        History::Peers
+    } else if config.bootstrap_expect == 1 && has_join_addresses {
+        // It would bootstrap alone before it has tried to join.
+        History::Unknown
+    } else {
+        History::None
+    };
+    let now = clock::now();
+    let mut role = Role::start(role_config(config, identity.node_id), &log.found, log.store, rng, now)?;
+    role.set_integrity(log.integrity, now);
+    role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
+    role.set_history(history);
+
+    let reopen = log_store::reopening(data_dir, identity.node_id, role.tags().engine);
+    Ok((role, ServerLog { store: log.storage, reopen }))
+}

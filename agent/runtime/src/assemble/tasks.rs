@@ -1,0 +1,88 @@
+//! Spawns the background tasks.
+
+use crate::background::{acl, ca, cache, conditions, dependencies, enrol, metrics, statsd};
+use crate::driver::dispatch::Dispatcher;
+use crate::os::service_manager;
+use crate::probe::Prober;
+use crate::storage::peers::Peers;
+use crate::tls::Tls;
+use lictor_api::ca::intermediate;
+use lictor_api::dispatch::leaves;
+use lictor_api::tasks::{
+    Task, join, mesh, monitor, protection, refresh, registration, replication, secondaries, verdicts, wan,
+};
+use lictor_config::Resolved;
+use lictor_config::entries::MeshBootstrap;
+use lictor_core::effect::Ending;
+use std::sync::Arc;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::JoinSet;
+
+/// Starts the background tasks that this agent's configuration calls for.
+pub(super) fn spawn(
+    tasks: &mut JoinSet<()>,
+    config: &Resolved,
+    mesh: &MeshBootstrap,
+    dispatcher: &Arc<Dispatcher>,
+    tls: &Arc<Tls>,
+    peers: &Peers,
+    endings: &UnboundedSender<Ending>,
+) {
+    tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
+    tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
+    tasks.spawn(service_manager::ready_without_join());
+    dispatcher.state.servers().history().clone_from(&peers.history);
+    for task in Task::all(config) {
+        let host = Arc::clone(dispatcher);
+        let tls = Arc::clone(tls);
+        match task {
+            Task::Join => {
+                let addresses = peers.addresses.clone();
+                let endings = endings.clone();
+                tasks.spawn(async move {
+                    // It returns only when the agent must give up.
+                    let reason = join::run(&*host, addresses, service_manager::ready).await;
+                    let _ = endings.send(Ending::Fatal(reason));
+                })
+            }
+            Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),
+            Task::Dependencies => tasks.spawn(dependencies::run(host)),
+            Task::Conditions => tasks.spawn(conditions::run(host, tls)),
+            Task::RootsWatch => tasks.spawn(async move { leaves::watch_roots(&*host, &host.state).await }),
+            Task::Cache => {
+                cache::restore(&host);
+                // The file may be from before a change of the cluster.
+                if let Some(lineage) = peers.lineage {
+                    join::set_cluster(&*host, lineage);
+                }
+                tasks.spawn(cache::run(host))
+            }
+            Task::Trust => tasks.spawn(enrol::trust(host, tls)),
+            Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
+            Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
+            Task::Acl => tasks.spawn(acl::keep(host)),
+            Task::Ca => {
+                let parameters =
+                    ca::RootParameters { trust_domain: config.trust_domain, signing: config.signing.clone() };
+                tasks.spawn(ca::keep_with(host, parameters, mesh.ca.clone()))
+            }
+            Task::MeshBootstrap => {
+                let entries = mesh.entries.clone();
+                tasks.spawn(async move { mesh::bootstrap(&*host, entries).await })
+            }
+            Task::Monitor => {
+                let prober = Prober::new(None, config.check_config.agent_tls.then_some(tls));
+                tasks.spawn(async move {
+                    monitor::run(&*host, &host.state, |probe, config| prober.monitor(probe, config)).await
+                })
+            }
+            Task::Verdicts => tasks.spawn(async move { verdicts::run(&*host, &host.state).await }),
+            Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
+            Task::Protection => tasks.spawn(async move { protection::run(&*host).await }),
+            Task::RemoteViews => tasks.spawn(async move { refresh::remote_views(&*host, host.state.cache()).await }),
+            Task::Secondaries => tasks.spawn(async move { secondaries::run(&*host, &host.state).await }),
+            Task::WanProbes => tasks.spawn(async move { wan::probe(&*host).await }),
+            Task::Replication => tasks.spawn(async move { replication::run(&*host, intermediate::generate).await }),
+        };
+    }
+}

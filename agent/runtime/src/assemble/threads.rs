@@ -1,0 +1,52 @@
+//! Starts the threads of the state machine and of the log store. If either fails, the agent stops.
+
+use super::storage::ServerLog;
+use crate::driver::core;
+use crate::driver::effects::EffectRunner;
+use crate::handle::Handle;
+use crate::storage::disk;
+use lictor_core::agent::Agent;
+use lictor_core::effect::{Ending, Job};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::thread::JoinHandle;
+use tokio::sync::mpsc::UnboundedSender;
+
+pub(super) fn spawn_state_machine(agent: Agent, runner: EffectRunner) -> io::Result<JoinHandle<()>> {
+    let handle = Arc::clone(&runner.handle);
+    let runtime = tokio::runtime::Handle::current();
+    let guard = PanicGuard(runner.endings.clone());
+    std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
+        // After a panic here the listeners would serve stale data for ever.
+        let _guard = guard;
+        // Effects spawn tasks.
+        let _context = runtime.enter();
+        core::run(agent, &handle, runner);
+    })
+}
+
+/// Returns the queue of the thread, too.
+pub(super) fn spawn_disk(
+    log: ServerLog,
+    handle: &Arc<Handle>,
+    endings: &UnboundedSender<Ending>,
+) -> io::Result<(Sender<Job>, JoinHandle<()>)> {
+    let endings = endings.clone();
+    disk::start(log.store, log.reopen, Arc::clone(handle), move |problem| {
+        let _ = endings.send(Ending::Fatal(problem));
+    })
+}
+
+/// Ends the process when the thread that holds it panics.
+struct PanicGuard(UnboundedSender<Ending>);
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let thread = std::thread::current().name().unwrap_or_default().to_owned();
+            let problem = format!("the {thread} thread stopped at a bug of lictor; its message is above: report it");
+            let _ = self.0.send(Ending::Fatal(problem));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! An agent that has the process to itself: its banner, its signals and its exit code.
+
+use crate::assemble::{STOP_TIMEOUT, StartError};
+use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
+use crate::net::address;
+use crate::os::signals::{self, Signals};
+use crate::os::{clock, service_manager};
+use crate::reload::ConfigSource;
+use crate::serve::http::metrics;
+use crate::telemetry::log::{self, LogHandle};
+use crate::{banner, console};
+use lictor_api::call::Act;
+use lictor_config::{LogLevel, Resolved};
+use lictor_core::agent;
+use lictor_core::effect::{Answer, Ending};
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum time for leaving the cluster. The agent gives up by itself before that.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs() + 5);
+/// A server that has left stops once no request has come for this long.
+const DRAIN_IDLE_TIME: Duration = Duration::from_millis(250);
+
+/// Runs an agent until it is stopped. The exit code is Consul's: 0 after a graceful leave, else 1.
+#[must_use]
+pub fn run(config: Resolved, sources: Box<dyn ConfigSource>) -> ExitCode {
+    let log = match log::start(&config.log) {
+        Ok(log) => log,
+        Err(error) => return report_start_error(&error.into()),
+    };
+    let runtime = match new_runtime() {
+        Ok(runtime) => runtime,
+        Err(error) => return report_start_error(&error),
+    };
+    let addresses = config.addresses.clone();
+    let result = runtime.block_on(start_and_serve(config, sources, log));
+    runtime.shutdown_timeout(STOP_TIMEOUT);
+    result.unwrap_or_else(|error| {
+        let code = report_start_error(&error);
+        service_manager::start_failed(|| address::lacks_any(&addresses));
+        code
+    })
+}
+
+async fn start_and_serve(
+    config: Resolved,
+    sources: Box<dyn ConfigSource>,
+    log: LogHandle,
+) -> Result<ExitCode, StartError> {
+    // These would end the process by default. Now a reload that is requested during the start happens after it.
+    let commands = Signals::new(&[signals::RELOAD, signals::DUMP_METRICS]).map_err(StartError::Signals)?;
+    let agent = ManagedAgent::start(config, sources, log).await?;
+    // Only now, so that they still end a start that waits for servers.
+    let stops = Signals::new(&[signals::INTERRUPT, signals::TERMINATE]).map_err(StartError::Signals)?;
+    announce(&agent);
+    Ok(serve(agent, commands, stops).await)
+}
+
+fn announce(agent: &ManagedAgent) {
+    let config = &agent.running.handle.facts.config;
+    let node_id = agent.running.node_id;
+    if console::is_json() {
+        banner::log(config, node_id);
+    } else {
+        // Unlike `println!`, this does not panic when the reader has gone.
+        let _ = writeln!(std::io::stdout(), "{}", banner::banner(config, Some(node_id)));
+    }
+    // Tools that start an agent wait for this line.
+    tracing::info!(target: "lictor_agent", "Consul agent running!");
+}
+
+/// Handles signals until one of them stops the agent, or it ends by itself.
+async fn serve(mut agent: ManagedAgent, mut commands: Signals, mut stops: Signals) -> ExitCode {
+    let leaves = loop {
+        let signal = async {
+            tokio::select! {
+                signal = stops.next() => signal,
+                signal = commands.next() => signal,
+            }
+        };
+        match agent.serve(signal).await {
+            Wakeup::Interrupted(signals::RELOAD) => agent.reload().await,
+            Wakeup::Interrupted(signals::DUMP_METRICS) => {
+                console::write(LogLevel::Info, &metrics::dump(&agent.running.handle))
+            }
+            Wakeup::Interrupted(signals::INTERRUPT) => break !agent.config.leave.skip_leave_on_interrupt,
+            Wakeup::Interrupted(_) => break agent.config.leave.leave_on_terminate,
+            Wakeup::Ended(ending) => {
+                service_manager::stopping();
+                tokio::time::sleep(FLUSH_DELAY).await;
+                return finish(agent, ending, stops).await;
+            }
+        }
+    };
+    service_manager::stopping();
+    if leaves { leave(agent, stops).await } else { stop_without_leaving(agent, stops).await }
+}
+
+/// A leader hands over first, so that the others need not wait for an election. A second signal cuts that short.
+async fn stop_without_leaving(agent: ManagedAgent, mut stops: Signals) -> ExitCode {
+    tokio::select! {
+        () = lictor_api::forward::hand_over(&*agent.running.live.dispatcher) => {}
+        _ = stops.next() => {}
+    }
+    match agent.config.dev {
+        true => tracing::info!("stopping; the state in memory is lost"),
+        false => tracing::info!("stopping without leaving: members see this node as failed until it returns"),
+    }
+    agent.stop(ExitCode::FAILURE).await
+}
+
+/// Leaves the cluster before stopping. A second signal or the timeout cuts this short.
+async fn leave(mut agent: ManagedAgent, mut stops: Signals) -> ExitCode {
+    let handle = Arc::clone(&agent.running.handle);
+    let ending = tokio::select! {
+        answer = handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
+            Answer::Done => Some(Ending::Left),
+            answer => {
+                tracing::error!("stopping without leaving ({answer:?}): other members will see this node as failed");
+                return agent.stop(ExitCode::FAILURE).await;
+            }
+        },
+        ending = agent.running.endings.recv() => ending,
+        _ = stops.next() => return agent.stop(ExitCode::FAILURE).await,
+    };
+    finish(agent, ending, stops).await
+}
+
+/// Stops an agent that has left the cluster or has failed.
+async fn finish(agent: ManagedAgent, ending: Option<Ending>, mut stops: Signals) -> ExitCode {
+    let code = match ending {
+        Some(Ending::Left) => {
+            agent.forget_peers();
+            if agent.config.server {
+                drain(&agent, &mut stops).await;
+            }
+            ExitCode::SUCCESS
+        }
+        Some(Ending::Fatal(problem)) => {
+            tracing::error!("{problem}");
+            console::write(LogLevel::Error, &format!("==> lictor stops: {problem}"));
+            ExitCode::FAILURE
+        }
+        None => ExitCode::SUCCESS,
+    };
+    agent.stop(code).await
+}
+
+/// Serves clients that still use this server, until there are none, `leave_drain_time` is over, or a signal comes.
+async fn drain(agent: &ManagedAgent, stops: &mut Signals) {
+    let meter = &agent.running.handle.meter;
+    let deadline = clock::now() + agent.config.leave.leave_drain_time;
+    while clock::now() < deadline {
+        let requests = meter.requests();
+        tokio::select! {
+            () = tokio::time::sleep(DRAIN_IDLE_TIME.min(clock::time_until(deadline))) => {}
+            _ = stops.next() => return,
+        }
+        if meter.requests() == requests {
+            return;
+        }
+    }
+}
+
+fn report_start_error(error: &StartError) -> ExitCode {
+    console::write(LogLevel::Error, &format!("==> lictor does not start: {error}"));
+    ExitCode::FAILURE
+}

@@ -1,0 +1,140 @@
+//! The life of an agent, whether it has a process to itself or is embedded: enrolment, start, reloads and stop.
+
+use crate::assemble::{self, RunningAgent, STOP_TIMEOUT, StartError};
+use crate::background::enrol;
+use crate::preflight;
+use crate::reload::reloader::Reloader;
+use crate::reload::{self, ConfigSource};
+use crate::serve::http::local::LocalApi;
+use crate::telemetry::log::LogHandle;
+use lictor_config::{Resolved, WanConfig};
+use lictor_core::effect::Ending;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for the last responses, such as the one to `leave`, to reach their clients.
+pub(crate) const FLUSH_DELAY: Duration = Duration::from_millis(50);
+
+pub(crate) fn new_runtime() -> Result<tokio::runtime::Runtime, StartError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(std::thread::available_parallelism().map_or(2, usize::from).max(2))
+        .thread_name("worker")
+        .max_blocking_threads(64)
+        .enable_all()
+        .build()
+        .map_err(StartError::Runtime)
+}
+
+/// A running agent with the sources of its configuration.
+pub(crate) struct ManagedAgent {
+    /// With what the servers have added, and without the definitions of services and checks.
+    pub(crate) config: Resolved,
+    pub(crate) running: RunningAgent,
+    reloader: Reloader,
+    _pid_file: Option<PidFile>,
+}
+
+/// Why [`ManagedAgent::serve`] has returned.
+pub(crate) enum Wakeup<T> {
+    Interrupted(T),
+    Ended(Option<Ending>),
+}
+
+impl ManagedAgent {
+    /// Completes the configuration, and starts the agent.
+    pub(crate) async fn start(
+        mut config: Resolved,
+        mut sources: Box<dyn ConfigSource>,
+        log: LogHandle,
+    ) -> Result<Self, StartError> {
+        lictor_pki::install_provider();
+        config = assemble::address::wait(config, &mut *sources).await?;
+        for warning in &config.warnings {
+            tracing::warn!("{warning}");
+        }
+        if let Some(introduction) = &config.auto_config.introduction {
+            let settings = enrol::settings(&config, introduction).await?;
+            config = sources.complete(settings).map_err(StartError::Config)?;
+        }
+        let mesh = sources.mesh_bootstrap();
+        let wan = sources.wan().unwrap_or_else(|| WanConfig::defaults(&config));
+        let options = sources.options(&config);
+
+        // Before the TLS files are loaded, so that a change during the start is noticed.
+        let mut reloader = Reloader::new(&config, sources);
+        preflight::check(&config)?;
+        let running = assemble::start(&config, &options, mesh, wan, log).await?;
+        reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
+        let pid_file = PidFile::write(config.pid_file.as_deref());
+        Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })
+    }
+
+    /// Reads the configuration again. The result is logged.
+    pub(crate) async fn reload(&mut self) {
+        self.reloader.reload(&self.running.live).await;
+    }
+
+    /// Performs reloads until the agent ends or `interrupt` completes. A reload in progress is finished first.
+    pub(crate) async fn serve<T>(&mut self, interrupt: impl Future<Output = T>) -> Wakeup<T> {
+        let Self { config, running, reloader, .. } = self;
+        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::POLL_INTERVAL));
+        loop {
+            tokio::select! {
+                value = &mut interrupt => return Wakeup::Interrupted(value),
+                ending = running.endings.recv() => return Wakeup::Ended(ending),
+                Some(client) = running.reloads.recv() => {
+                    let _ = client.send(reloader.reload(&running.live).await);
+                }
+                _ = poll_files.tick(), if config.auto_reload_config => {
+                    if reloader.is_outdated() {
+                        reloader.reload(&running.live).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// After a leave, forgets the members unless the next start is to join them again.
+    pub(crate) fn forget_peers(&self) {
+        if self.config.leave.rejoin_after_leave == Some(false) {
+            self.running.forget_peers();
+        }
+    }
+
+    pub(crate) async fn stop(self, code: ExitCode) -> ExitCode {
+        let handle = &self.running.handle;
+        if handle.stopping.send(()).is_ok() {
+            // The server port takes no more requests. A write that it has taken must get its response.
+            tokio::time::sleep(FLUSH_DELAY).await;
+            if self.config.server && !handle.in_flight.is_closed() {
+                let _ = tokio::time::timeout(STOP_TIMEOUT, handle.in_flight.closed()).await;
+                tokio::time::sleep(FLUSH_DELAY).await;
+            }
+        }
+        self.running.stop(code).await
+    }
+}
+
+/// The file that `pid_file` names. It holds the process ID while the agent runs.
+struct PidFile(PathBuf);
+
+impl PidFile {
+    fn write(path: Option<&Path>) -> Option<Self> {
+        let path = path?;
+        match std::fs::write(path, format!("{}\n", std::process::id())) {
+            Ok(()) => Some(Self(path.to_owned())),
+            Err(error) => {
+                tracing::error!("pid_file {} is not written: {error}", path.display());
+                None
+            }
+        }
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
