@@ -1,9 +1,9 @@
 //! The checks of a start that need no socket and change no file. `lictor validate` runs them too.
 
+use crate::os::unix_socket;
 use crate::serve::dns::{self, DomainError};
 use crate::tls::{self, TlsError};
 use lictor_config::{HttpAddr, Resolved};
-use std::os::unix::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Why an agent does not start with a configuration.
@@ -30,7 +30,7 @@ pub fn check(config: &Resolved) -> Result<(), PreflightError> {
     dns::settings(&config.dns_config, config)?;
     for address in &config.addresses.http {
         if let HttpAddr::Unix(path) = address {
-            SocketAddr::from_pathname(path).map_err(|cause| PreflightError::Socket { path: path.clone(), cause })?;
+            unix_socket::check_path(path).map_err(|cause| PreflightError::Socket { path: path.clone(), cause })?;
         }
     }
     Ok(tls::check(&config.tls)?)

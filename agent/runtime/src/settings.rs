@@ -1,6 +1,6 @@
 //! Translates the configuration into the settings of the state machine.
 
-use crate::os::clock;
+use crate::os::{clock, machine};
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
 use lictor_config::Resolved;
@@ -73,7 +73,7 @@ pub(crate) fn owned_settings(config: &Resolved, me: Uuid) -> Settings {
             discard_output: config.check_config.discard_check_output,
             flap_half_life: config.check_config.check_flap_half_life,
             unix_ms_at_zero: clock::unix_ms_at_zero(),
-            boot: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
+            boot: machine::boot_id(),
         },
         sync: SyncOptions {
             check_update_interval: config.check_config.check_update_interval,

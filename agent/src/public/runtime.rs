@@ -88,9 +88,8 @@ pub mod lack {
     pub use lictor_runtime::os::exhaustion::{OncePerMinute as Seldom, of};
 }
 pub mod limits {
-    pub use lictor_runtime::os::open_files::{
-        ExecErrorPipe as Refusal, OpenFiles, is_reserved, run_helper as become_another,
-    };
+    pub use lictor_runtime::os::exec::{ExecErrorPipe as Refusal, run_helper as become_another};
+    pub use lictor_runtime::os::open_files::{OpenFiles, is_reserved};
 }
 pub mod linger {
     pub use lictor_runtime::net::linger::{DISCARD_MAX, DISCARD_TIME, close};

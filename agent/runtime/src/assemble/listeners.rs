@@ -2,13 +2,14 @@
 
 use crate::driver::gossip::PendingResponses;
 use crate::net::sockets::Sockets;
+use crate::os::unix_socket::UnixListener;
 use crate::reload::Reloadable;
 use crate::serve::dns::DnsSource;
 use crate::serve::http::server as http;
 use crate::serve::{gossip, rpc};
 use std::io;
 use std::sync::Arc;
-use tokio::net::{TcpListener, UdpSocket, UnixListener};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 
 pub(super) fn serve(

@@ -3,6 +3,7 @@
 use crate::driver::dispatch::Dispatcher;
 use crate::net::address;
 use crate::os::clock;
+use crate::os::fs::DiskSpace;
 use crate::storage::datadir;
 use crate::tls::Tls;
 use futures_util::future::join_all;
@@ -114,26 +115,24 @@ pub fn saved(data_dir: &Path) -> Vec<Condition> {
 
 /// The condition of the file system that holds the data directory.
 pub fn of_disk(data_dir: &Path) -> Option<Condition> {
-    let stats = nix::sys::statvfs::statvfs(data_dir).ok()?;
-    let bytes = |blocks| u128::from(blocks) * u128::from(stats.fragment_size());
-    // Root may also use the reserved blocks.
-    let free = if nix::unistd::geteuid().is_root() { stats.blocks_free() } else { stats.blocks_available() };
-    let free = u64::try_from(bytes(free)).ok()?;
-    let size = u64::try_from(bytes(stats.blocks())).ok()?;
-    let has_inodes = stats.files() == 0 || stats.files_available() > 0;
-    let (kind, state) = classify(free, size, has_inodes)?;
+    let space = DiskSpace::of(data_dir)?;
+    let (kind, state) = classify(space.free_bytes, space.total_bytes, space.has_inodes)?;
     Some(Condition::new(kind, format!("the file system of {} {state}", data_dir.display())))
 }
 
 /// The text has no numbers, which would change with every write.
 fn classify(free: u64, size: u64, has_inodes: bool) -> Option<(ConditionKind, &'static str)> {
-    match () {
+    if size == 0 {
         // Some file systems report no size.
-        () if size == 0 => None,
-        () if free < FULL_BYTES => Some((ConditionKind::DiskFull, "has no space left")),
-        () if !has_inodes => Some((ConditionKind::DiskFull, "has no inodes left")),
-        () if free < LOW_BYTES.min(size / LOW_DIVISOR) => Some((ConditionKind::DiskLow, "is more than 95 % full")),
-        () => None,
+        None
+    } else if free < FULL_BYTES {
+        Some((ConditionKind::DiskFull, "has no space left"))
+    } else if !has_inodes {
+        Some((ConditionKind::DiskFull, "has no inodes left"))
+    } else if free < LOW_BYTES.min(size / LOW_DIVISOR) {
+        Some((ConditionKind::DiskLow, "is more than 95 % full"))
+    } else {
+        None
     }
 }
 

@@ -7,6 +7,7 @@ use crate::handle::Handle;
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::clock;
+use crate::os::unix_socket::UnixDatagram;
 use lictor_base::metrics::{Report, Row, Sample, Telemetry};
 use lictor_config::dial::unix_path;
 use std::fmt::Write as _;
@@ -14,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, UdpSocket, UnixDatagram};
+use tokio::net::{TcpStream, UdpSocket};
 
 /// How often metrics are sent.
 const PERIOD: Duration = Duration::from_secs(1);

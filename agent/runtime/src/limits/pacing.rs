@@ -3,7 +3,7 @@
 //! HTTP/2 and the kernel send bytes in the order in which they got them. So large bodies wait here, and are handed over
 //! in slices as the connection takes them.
 
-use crate::os::task;
+use crate::os::{self, task};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use std::convert::Infallible;
@@ -144,10 +144,7 @@ impl Body for PacedBody {
 
 /// Keeps the kernel from queueing megabytes. Where that fails, small messages only wait longer.
 pub(crate) fn limit_unsent(socket: &socket2::Socket) {
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(SLICE as u32);
-    #[cfg(not(target_os = "linux"))]
-    let _ = socket;
+    os::socket::limit_unsent(socket, SLICE as u32);
 }
 
 #[cfg(test)]

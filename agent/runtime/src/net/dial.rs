@@ -1,9 +1,10 @@
 //! Outgoing connections. The addresses of a host are tried as in RFC 8305: an attempt that hangs delays the next only briefly.
 
 use super::lookup::lookup;
+use crate::os::socket::keep_alive;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use socket2::{SockRef, Socket, TcpKeepalive};
+use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -56,14 +57,6 @@ pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::
     // A write on a connection that has silently ended would have an unknown outcome.
     keep_alive(&SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
     Ok(stream)
-}
-
-/// Has the kernel probe an `idle` connection, and close one whose peer does not respond. This wakes no process.
-pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, probes: u32) -> io::Result<()> {
-    // Keepalive pauses while bytes are unacknowledged.
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(idle + interval * probes))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(probes))
 }
 
 /// A connected socket that does not block. Fails if there is no route.

@@ -1,8 +1,7 @@
 //! Accepts connections for HTTP, gRPC, RPC, gossip and the sidecar.
 
-use crate::os::open_files;
+use crate::os::open_files::{self, Descriptor};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 /// After an error, usually a lack of file descriptors, this gives other connections time to end.
@@ -19,7 +18,7 @@ pub(crate) async fn next<T, F: Future<Output = io::Result<T>>>(accept: impl Fn()
 }
 
 /// The next connection of a client. Those that would use a reserved file descriptor are closed.
-pub async fn next_client<S: AsRawFd, A, F: Future<Output = io::Result<(S, A)>>>(accept: impl Fn() -> F) -> (S, A) {
+pub async fn next_client<S: Descriptor, A, F: Future<Output = io::Result<(S, A)>>>(accept: impl Fn() -> F) -> (S, A) {
     loop {
         let (stream, peer) = next(&accept).await;
         if !open_files::is_reserved(&stream) {

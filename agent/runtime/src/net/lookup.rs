@@ -3,7 +3,7 @@
 //! A look-up blocks a thread, and cannot be cancelled. So callers share the one that runs for their name, and names that
 //! failed slowly the last time leave half of the threads to the others.
 
-use crate::os::clock;
+use crate::os::{clock, exhaustion};
 use lictor_base::sync::lock;
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -99,7 +99,7 @@ impl Resolver {
             return Ok(Arc::clone(&self.slow_threads).acquire_owned().await.ok());
         }
         let permit = tokio::time::timeout(wait, Arc::clone(&self.threads).acquire_owned()).await;
-        permit.map(Result::ok).map_err(|_late| nix::errno::Errno::EAGAIN.into())
+        permit.map(Result::ok).map_err(|_late| exhaustion::out_of_threads())
     }
 
     fn start(self: &Arc<Self>, name: &str, permit: Option<OwnedSemaphorePermit>) -> io::Result<Lookup> {
@@ -161,7 +161,7 @@ mod tests {
 
         let _all = resolver.threads.acquire_many(THREADS as u32 / 2).await;
         let error = resolver.resolve("web", wait).await.expect_err("no thread is free");
-        assert!(crate::os::exhaustion::of(&error).is_some(), "{error}");
+        assert!(exhaustion::of(&error).is_some(), "{error}");
         resolver.resolve("localhost", wait).await.expect("it needs no permit");
         RELEASE.get_or_init(|| ());
     }

@@ -1,11 +1,10 @@
 //! All sockets of an agent, bound before anything else starts, so that a taken port is reported at once.
 
+use crate::os::unix_socket::{self, StdUnixListener};
 use lictor_config::{HttpAddr, Resolved};
 use socket2::TcpKeepalive;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::unix::fs::FileTypeExt as _;
-use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ pub enum BindError {
 /// All sockets of an agent.
 pub struct Sockets {
     pub http: Vec<TcpListener>,
-    pub http_unix: Vec<UnixListener>,
+    pub http_unix: Vec<StdUnixListener>,
     pub https: Vec<TcpListener>,
     pub dns: Vec<(Vec<UdpSocket>, TcpListener)>,
     pub gossip_udp: UdpSocket,
@@ -171,20 +170,8 @@ fn udp(address: SocketAddr, keys: Keys) -> Result<UdpSocket, BindError> {
     })
 }
 
-/// A socket file without a listener is left over from an earlier agent, and is replaced.
-pub(crate) fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    let stale = std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket())
-        && std::os::unix::net::UnixStream::connect(path).is_err();
-    if stale {
-        std::fs::remove_file(path)?;
-    }
-    let listener = UnixListener::bind(path)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
-}
-
-fn unix(path: &Path) -> Result<UnixListener, BindError> {
-    bind_unix(path).map_err(|cause| BindError::Unix { path: path.to_owned(), cause })
+fn unix(path: &Path) -> Result<StdUnixListener, BindError> {
+    unix_socket::bind(path).map_err(|cause| BindError::Unix { path: path.to_owned(), cause })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the system denies the agent: open files, processes, threads, memory.
+//! Recognizes errors that mean that the agent has run out of open files, processes, threads or memory.
 
 use super::clock;
 use super::throttle::Throttle;
@@ -19,6 +19,11 @@ pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
             _ => None,
         });
     resource.or_else(|| of(error.source()?))
+}
+
+/// The error that the system reports when it has no thread to spare.
+pub(crate) fn out_of_threads() -> io::Error {
+    Errno::EAGAIN.into()
 }
 
 /// Lets one log line per minute through, for events that may happen thousands of times.

@@ -19,7 +19,7 @@ pub fn run() -> Option<ExitCode> {
 
 #[cfg(target_os = "linux")]
 mod linux {
-    use crate::os::open_files::own_path;
+    use crate::os::exec::own_path;
     use nix::sys::signal::{SigSet, Signal, kill};
     use nix::sys::signalfd::{SfdFlags, SignalFd};
     use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};

@@ -1,5 +1,5 @@
-//! Information about the machine and this process, from `/proc` and system calls. What the system does not provide is
-//! left out, and named in `Errors`.
+//! Information about the machine and this process, from `/proc`, `sysctl` on macOS, and system calls. What the system
+//! does not provide is left out, and named in `Errors`.
 //!
 //! The JSON has gopsutil's format, which Consul returns unchanged.
 
@@ -8,6 +8,7 @@ use nix::sys::statvfs::statvfs;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 
 /// Memory of this process in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,38 @@ pub fn own_memory() -> Option<OwnMemory> {
     Some(OwnMemory { heap: *sizes.get("RssAnon")?, resident: *sizes.get("VmRSS")? })
 }
 
-/// The answer of `agent/host`.
+/// Changes with each boot of the machine. Empty where the system does not provide it.
+pub(crate) fn boot_id() -> String {
+    // Stored records have the text of this file with its newline, so it is not trimmed.
+    fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .ok()
+        .or_else(|| sysctl("kern.bootsessionuuid"))
+        .unwrap_or_default()
+}
+
+/// A value of the macOS kernel. The system call for it would need `unsafe`.
+fn sysctl(name: &str) -> Option<String> {
+    if !cfg!(target_os = "macos") {
+        return None;
+    }
+    let output = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+fn memory_from_sysctl(sysctl: impl Fn(&str) -> Option<String>) -> Option<Value> {
+    let number = |name| sysctl(name)?.parse::<u64>().ok();
+    let total = number("hw.memsize")?;
+    let free = number("vm.page_free_count")?.saturating_mul(number("vm.pagesize")?);
+    Some(json!({ "total": total, "free": free }))
+}
+
+/// One object for all processors, as gopsutil has on macOS.
+fn processors_from_sysctl(sysctl: impl Fn(&str) -> Option<String>) -> Option<Value> {
+    let cores: u32 = sysctl("machdep.cpu.core_count")?.parse().ok()?;
+    Some(json!([{ "cpu": 0, "cores": cores, "modelName": sysctl("machdep.cpu.brand_string")? }]))
+}
+
+/// The response of `agent/host`.
 pub fn host() -> Value {
     let mut errors = Vec::new();
     let mut part = |name: &str, found: Result<Value, String>| {
@@ -33,8 +65,10 @@ pub fn host() -> Value {
             Value::Null
         })
     };
-    let memory = part("memory", read("/proc/meminfo").map(|text| memory(&text)));
-    let cpu = part("cpu", read("/proc/cpuinfo").map(|text| processors(&text)));
+    let memory = read("/proc/meminfo").map(|text| memory(&text));
+    let memory = part("memory", memory.or_else(|problem| memory_from_sysctl(sysctl).ok_or(problem)));
+    let cpu = read("/proc/cpuinfo").map(|text| processors(&text));
+    let cpu = part("cpu", cpu.or_else(|problem| processors_from_sysctl(sysctl).ok_or(problem)));
     let disk = part("disk", disk("/"));
     let host = system();
     json!({
@@ -228,5 +262,21 @@ mod tests {
         assert!(host["Disk"]["total"].as_u64() > Some(0), "{host}");
         assert!(host["CollectionTime"].as_u64() > Some(0), "{host}");
         assert!(!host["Host"]["hostname"].as_str().unwrap_or_default().is_empty(), "{host}");
+    }
+
+    #[test]
+    fn macos_reports_only_what_sysctl_knows() {
+        let values = BTreeMap::from([
+            ("hw.memsize", "17179869184"),
+            ("vm.page_free_count", "1000"),
+            ("vm.pagesize", "16384"),
+            ("machdep.cpu.core_count", "8"),
+            ("machdep.cpu.brand_string", "Apple M2"),
+        ]);
+        let sysctl = |name: &str| values.get(name).map(ToString::to_string);
+        assert_eq!(memory_from_sysctl(sysctl), Some(json!({"total": 17_179_869_184_u64, "free": 16_384_000})));
+        assert_eq!(processors_from_sysctl(sysctl), Some(json!([{"cpu": 0, "cores": 8, "modelName": "Apple M2"}])));
+        assert_eq!(memory_from_sysctl(|_| None), None);
+        assert_eq!(processors_from_sysctl(|_| Some("unknown oid".to_owned())), None);
     }
 }

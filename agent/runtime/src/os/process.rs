@@ -1,9 +1,13 @@
 //! Child processes and their process groups.
 
+pub use nix::unistd::Pid;
+pub(crate) use tokio::net::unix::pipe::Receiver as OutputPipe;
+
 use super::service_manager;
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-use std::io;
+use std::fs::File;
+use std::io::{self, PipeWriter};
+use std::os::fd::AsFd as _;
 use tokio::process::{Child, Command};
 
 /// Keeps a child of the agent from reporting to the service manager in the agent's name.
@@ -16,6 +20,17 @@ pub fn hide_manager(command: &mut Command) {
 /// `None` once the child has been waited for.
 pub fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw)
+}
+
+/// A pipe for a child's output, which the agent reads without blocking.
+pub(crate) fn output_pipe() -> io::Result<(OutputPipe, PipeWriter)> {
+    let (reader, writer) = io::pipe()?;
+    Ok((OutputPipe::from_owned_fd(reader.into())?, writer))
+}
+
+/// This process's standard error, without the lock of `Stderr`.
+pub(crate) fn unlocked_stderr() -> io::Result<File> {
+    Ok(File::from(io::stderr().as_fd().try_clone_to_owned()?))
 }
 
 /// A process group that is killed when this value is dropped, unless it is released.

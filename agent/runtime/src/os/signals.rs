@@ -2,6 +2,7 @@
 
 pub use nix::sys::signal::Signal;
 
+use nix::sys::signal::SigSet;
 use std::io;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
@@ -50,6 +51,12 @@ fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
         drop(unix::signal(SignalKind::from_raw(signal))?);
     }
     Ok(())
+}
+
+/// Lets this thread write to the terminal from a background job. With a handler for SIGTTOU, it would repeat its write for
+/// ever under `stty tostop`.
+pub(crate) fn allow_background_output() {
+    let _ = SigSet::from(Signal::SIGTTOU).thread_block();
 }
 
 /// Creating this value stops its signals from ending the process, even after it is dropped, so its owner must handle

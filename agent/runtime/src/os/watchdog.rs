@@ -2,7 +2,7 @@
 //! child, and a change of user clears it.
 
 use super::clock;
-use super::open_files::own_path;
+use super::exec::own_path;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::ffi::OsString;

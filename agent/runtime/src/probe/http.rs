@@ -7,6 +7,7 @@ use crate::limits::HEADERS_MAX;
 use crate::net::dial;
 use crate::net::lookup::ReqwestResolver;
 use crate::os::clock;
+use crate::os::socket::keep_alive;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -115,7 +116,7 @@ impl Execution<'_> {
         let stream = connected?;
         let target = if keeps_alive {
             // Firewalls silently drop idle connections, and the next run would time out.
-            dial::keep_alive(&socket2::SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
+            keep_alive(&socket2::SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
             Some(probe.target(url, stream.peer_addr()?))
         } else {
             None

@@ -23,7 +23,7 @@ use self::proxy::Proxies;
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::exhaustion::{self, OncePerMinute};
-use crate::os::open_files::OpenFiles;
+use crate::os::open_files::{self, OpenFiles};
 use crate::os::{clock, task};
 use crate::tls::Tls;
 use lictor_base::cause::cause;
@@ -71,7 +71,7 @@ struct Shared {
 
 impl Prober {
     pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
-        let files = rlimit::Resource::NOFILE.get_soft().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
+        let files = open_files::limit().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
         Self(Arc::new(Shared {
             proxies: Arc::new(Proxies::of_environment()),
             programs,

@@ -2,13 +2,13 @@
 //! on. One that times out is killed with its whole group.
 
 use super::failed;
-use crate::os::open_files::{ExecErrorPipe, OpenFiles};
-use crate::os::process::Group;
+use crate::os::exec::ExecErrorPipe;
+use crate::os::open_files::OpenFiles;
+use crate::os::process::{Group, OutputPipe, output_pipe};
 use lictor_local::checks::{Captured, Outcome, Tail};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -34,7 +34,7 @@ pub(super) async fn run(
     error_pipe.filter(|_| exited).and_then(ExecErrorPipe::read).map_or(outcome, not_started)
 }
 
-type Started = (tokio::process::Child, Group, pipe::Receiver, Option<ExecErrorPipe>);
+type Started = (tokio::process::Child, Group, OutputPipe, Option<ExecErrorPipe>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
 fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
@@ -46,8 +46,7 @@ fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::R
             (command, None)
         }
     };
-    let (reader, writer) = std::io::pipe()?;
-    let reader = pipe::Receiver::from_owned_fd(reader.into())?;
+    let (reader, writer) = output_pipe()?;
     let mut command = tokio::process::Command::from(command);
     let (child, group) = Group::spawn(command.stdout(writer.try_clone()?).stderr(writer))?;
     Ok((child, group, reader, error_pipe))
@@ -63,7 +62,7 @@ enum End {
 async fn supervise(
     mut child: tokio::process::Child,
     group: Group,
-    mut output: pipe::Receiver,
+    mut output: OutputPipe,
     limit: Duration,
     output_max: usize,
     mut stopped: oneshot::Receiver<()>,

@@ -5,6 +5,7 @@ use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::clock;
+use crate::os::unix_socket::UnixStream;
 use crate::tls::{Stream, Tls};
 use lictor_base::time::Instant;
 use lictor_config::dial::{unix_path, with_host};
@@ -19,7 +20,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 

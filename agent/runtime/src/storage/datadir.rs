@@ -18,13 +18,13 @@
 
 use super::peers::Peers;
 use crate::os::clock;
+use crate::os::fs::{create_private_directory, private_file, sync_directory};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -94,9 +94,8 @@ impl DataDir {
             create_directory(&dir).map_err(io("create", &dir))?;
         }
         let lock_path = path.join(LOCK);
-        let mut options = OpenOptions::new();
-        options.create(true).write(true).truncate(false).mode(0o600);
-        let lock = options.open(&lock_path).map_err(io("open", &lock_path))?;
+        let lock = private_file().create(true).write(true).truncate(false).open(&lock_path);
+        let lock = lock.map_err(io("open", &lock_path))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: path.to_owned() }),
@@ -153,11 +152,11 @@ pub(super) fn has_content(path: &Path) -> bool {
 /// Creates a private directory and its parents, so that they survive a power failure.
 fn create_directory(path: &Path) -> io::Result<()> {
     let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    missing.into_iter().try_for_each(|dir| match File::open(dir.join("..")) {
+    create_private_directory(path)?;
+    missing.into_iter().try_for_each(|dir| match sync_directory(&dir.join("..")) {
         // A parent may be writable without being readable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        parent => parent?.sync_all(),
+        result => result,
     })
 }
 
@@ -199,7 +198,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
         create_directory(parent)?;
     }
     replace_via(path, &path.with_extension("new"), content)?;
-    File::open(path.with_file_name("."))?.sync_all()
+    sync_directory(&path.with_file_name("."))
 }
 
 /// As [`replace`], through the temporary file `fresh` in the same directory, which must exist and is not synced.
@@ -207,7 +206,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
     // A leftover may be a link, or readable by others.
     let _ = fs::remove_file(fresh);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(fresh)?;
+    let mut file = private_file().write(true).create_new(true).open(fresh)?;
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);

@@ -9,13 +9,12 @@
 //! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
 use super::datadir::{self, has_content};
+use crate::os::fs::private_file;
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{OpenError, Witness, open_database};
 use lictor_local::Write;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
-use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Records by name.
@@ -163,12 +162,7 @@ fn read_copy(database: &Path) -> Option<u64> {
 
 /// A failure only leaves the copy behind.
 fn write_copy(database: &Path, commits: u64) {
-    let file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(database.with_extension("commits"));
+    let file = private_file().write(true).create(true).truncate(false).open(database.with_extension("commits"));
     let _ = file.and_then(|mut file| file.write_all(&encode_copy(commits)));
 }
 

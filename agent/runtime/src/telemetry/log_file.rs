@@ -2,11 +2,11 @@
 //! old enough.
 
 use crate::os::clock;
+use crate::os::fs::group_readable_file;
 use lictor_base::time::Instant;
 use lictor_config::Rotation;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// A log file that rotates.
@@ -98,7 +98,7 @@ fn begin(folder: &Path, start: &str, ending: &str) -> io::Result<File> {
     let after_newest = existing(folder, start, ending).last().map_or(0, |(time, _)| time.saturating_add(1));
     let path =
         folder.join(format!("{start}{:019}{ending}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)));
-    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
+    group_readable_file().create(true).append(true).open(path)
 }
 
 /// Never fails: a line that the disk does not take is on standard output.

@@ -2,77 +2,39 @@
 //!
 //! A syslog that does not read must not stop the agent. Lines are dropped then, and their number is reported later.
 
+pub use crate::os::syslog::SOCKET;
+
 use crate::console::format;
+use crate::os::syslog::SyslogSocket;
 use lictor_base::sync::lock;
 use lictor_config::{LogLevel, Syslog};
-use socket2::{Domain, SockAddr, Socket, Type};
-use std::io::{self, Write as _};
-use std::os::unix::net::UnixDatagram;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Where a machine's syslog listens.
-pub const SOCKET: &str = "/dev/log";
-
 /// Sends each line as a message of its own.
 #[derive(Debug)]
 pub struct Sender {
-    socket: UnixDatagram,
-    path: PathBuf,
     facility: u8,
     state: Mutex<State>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
-    stream: Option<Stream>,
+    socket: SyslogSocket,
     /// Lines lost since the last report.
     dropped: u64,
-}
-
-/// A connection to a syslog that listens on a stream socket.
-#[derive(Debug)]
-struct Stream {
-    socket: Socket,
-    /// The end of the last message, if the socket had no room for it.
-    unsent: Vec<u8>,
-}
-
-impl Stream {
-    fn connect(path: &Path) -> io::Result<Self> {
-        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-        socket.set_nonblocking(true)?;
-        socket.connect(&SockAddr::unix(path)?)?;
-        Ok(Self { socket, unsent: Vec::new() })
-    }
-
-    fn send(&mut self, message: &str) -> io::Result<()> {
-        while !self.unsent.is_empty() {
-            let sent = self.socket.write(&self.unsent)?;
-            self.unsent.drain(..sent);
-        }
-        // A newline ends the message.
-        let mut frame = (message.replace('\n', " ") + "\n").into_bytes();
-        let sent = self.socket.write(&frame)?;
-        self.unsent = frame.split_off(sent);
-        Ok(())
-    }
-}
-
-fn needs_stream(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(nix::errno::Errno::EPROTOTYPE as i32)
 }
 
 impl Sender {
     /// # Errors
     /// When there can be no socket.
     pub fn new(path: &Path, Syslog { facility }: Syslog) -> io::Result<Self> {
-        let socket = UnixDatagram::unbound()?;
-        socket.set_nonblocking(true)?;
-        Ok(Self { socket, path: path.to_owned(), facility, state: Mutex::default() })
+        let state = State { socket: SyslogSocket::new(path)?, dropped: 0 };
+        Ok(Self { facility, state: Mutex::new(state) })
     }
 
     /// Whether something listens at the path.
@@ -80,36 +42,19 @@ impl Sender {
     /// # Errors
     /// When nothing does.
     pub fn test(&self) -> io::Result<()> {
-        match UnixDatagram::unbound()?.connect(&self.path) {
-            Err(error) if needs_stream(&error) => Ok(()),
-            result => result,
-        }
+        lock(&self.state).socket.test()
     }
 
     fn send(&self, level: LogLevel, line: &str) {
-        let State { stream, dropped } = &mut *lock(&self.state);
+        let State { socket, dropped } = &mut *lock(&self.state);
         if *dropped > 0 {
             let report = format!("[WARN]  agent: log lines dropped while syslog was slow or absent: {dropped}");
-            if self.deliver(stream, &self.message(LogLevel::Warn, &report)).is_ok() {
+            if socket.send(&self.message(LogLevel::Warn, &report)).is_ok() {
                 *dropped = 0;
             }
         }
         let (_time, line) = line.split_once(' ').unwrap_or_default();
-        *dropped += u64::from(self.deliver(stream, &self.message(level, line)).is_err());
-    }
-
-    fn deliver(&self, stream: &mut Option<Stream>, message: &str) -> io::Result<()> {
-        if let Some(connection) = stream {
-            match connection.send(message) {
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => *stream = None,
-                result => return result,
-            }
-        }
-        // The path is looked up each time, since syslog may have been started again.
-        match self.socket.send_to(message.as_bytes(), &self.path) {
-            Err(error) if needs_stream(&error) => stream.insert(Stream::connect(&self.path)?).send(message),
-            result => result.map(drop),
-        }
+        *dropped += u64::from(socket.send(&self.message(level, line)).is_err());
     }
 
     /// A message as in RFC 3164, without the time: syslog adds its own.
@@ -134,7 +79,7 @@ impl<S: Subscriber> Layer<S> for Sender {
 mod tests {
     use super::*;
     use std::io::{BufRead as _, BufReader};
-    use std::os::unix::net::UnixListener;
+    use std::os::unix::net::{UnixDatagram, UnixListener};
 
     #[test]
     fn a_line_is_a_message_of_its_level_and_facility() {
@@ -173,7 +118,7 @@ mod tests {
         sender.send(LogLevel::Info, "time next\n");
         assert!(lines.next().unwrap().ends_with("slow or absent: 1"));
         assert!(lines.next().unwrap().ends_with(": next"));
-        sender.state.lock().unwrap().stream.as_ref().unwrap().socket.shutdown(std::net::Shutdown::Both).unwrap();
+        drop(lines);
         sender.send(LogLevel::Info, "time again\n");
         assert!(accept().next().unwrap().ends_with(": again"));
         std::fs::remove_file(&path).unwrap();

@@ -8,6 +8,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::net::listener;
 use crate::os::task;
 use crate::os::throttle::throttled;
+use crate::os::unix_socket::UnixListener;
 use crate::tls::{Stream, Tls};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use lictor_config::GrpcConfig;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";

@@ -11,6 +11,7 @@ mod watches;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::net::sockets::{self, BindError};
+use crate::os::unix_socket::{self, UnixListener};
 use crate::tls::Tls;
 use arc_swap::ArcSwap;
 use connection::Server;
@@ -18,7 +19,7 @@ use lictor_config::{GrpcConfig, HttpAddr, Ports, Resolved};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 /// Why an address is not served.
@@ -45,8 +46,7 @@ impl Listener {
             HttpAddr::Tcp(address) => Ok(Self::Tcp(TcpListener::from_std(sockets::grpc(address, encrypted)?)?)),
             HttpAddr::Unix(path) if encrypted => Err(ListenError::UnixWithTls(path)),
             HttpAddr::Unix(path) => {
-                let bound =
-                    sockets::bind_unix(&path).and_then(|bound| config.unix_sockets.apply(&path).map(|()| bound));
+                let bound = unix_socket::bind(&path).and_then(|bound| config.unix_sockets.apply(&path).map(|()| bound));
                 let bound = bound.map_err(|cause| ListenError::Unix { path, cause })?;
                 Ok(Self::Unix(UnixListener::from_std(bound)?))
             }

@@ -16,6 +16,7 @@ use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::net::listener;
 use crate::os::task;
 use crate::os::throttle::throttled;
+use crate::os::unix_socket::UnixListener;
 use crate::tls::{Stream, Tls, begins_tls};
 use bytes::Bytes;
 use http::header::{self, HeaderName, HeaderValue};
@@ -39,7 +40,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 /// Maximum time until the head of a client's next request is complete. It applies to idle connections too, and is

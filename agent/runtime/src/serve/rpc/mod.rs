@@ -11,7 +11,8 @@ use crate::driver::dispatch::Dispatcher;
 use crate::handle::mailbox::Lane;
 use crate::limits::pacing::{self, PacedBody, Pacer};
 use crate::net::idle::unless_silent;
-use crate::net::{dial, listener};
+use crate::net::listener;
+use crate::os::socket::keep_alive;
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
 use crate::telemetry::meter::Metric;
@@ -55,7 +56,7 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// Client agents are many, so they are mostly left to [`dial::keep_alive`].
+/// Client agents are many, so they are mostly left to [`keep_alive`].
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -122,7 +123,7 @@ async fn connection(
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
         // Earlier releases do not reset a connection that they give up, and its writes arrive while this end is open.
-        let _ = dial::keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
+        let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let connection =

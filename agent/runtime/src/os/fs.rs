@@ -1,0 +1,52 @@
+//! Permissions of new files, syncing of directories, and free space.
+
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+/// Options that create a file for its owner alone.
+pub(crate) fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
+}
+
+/// Options that create a file which the owner's group may read too, as log collectors need.
+pub(crate) fn group_readable_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o640);
+    options
+}
+
+/// Creates a directory and its missing parents, for their owner alone.
+pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Makes the creation and renaming of a directory's entries survive a power failure.
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// What this process can still write to a file system.
+pub(crate) struct DiskSpace {
+    pub(crate) free_bytes: u64,
+    pub(crate) total_bytes: u64,
+    pub(crate) has_inodes: bool,
+}
+
+impl DiskSpace {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let stats = nix::sys::statvfs::statvfs(path).ok()?;
+        let bytes = |blocks| u64::try_from(u128::from(blocks) * u128::from(stats.fragment_size())).ok();
+        // Root may also use the reserved blocks.
+        let free = if nix::unistd::geteuid().is_root() { stats.blocks_free() } else { stats.blocks_available() };
+        Some(Self {
+            free_bytes: bytes(free)?,
+            total_bytes: bytes(stats.blocks())?,
+            // Some file systems have no fixed number of inodes, and report none.
+            has_inodes: stats.files() == 0 || stats.files_available() > 0,
+        })
+    }
+}
