@@ -2,7 +2,7 @@
 
 use super::connection::{Connection, Failure, HEADER_LIST_MAX};
 use super::pool::{ClearGuard, LIFETIME, Target};
-use super::{Execution, failed, os_error};
+use super::{Execution, failed};
 use crate::limits::HEADERS_MAX;
 use crate::net::dial;
 use crate::net::lookup::ReqwestResolver;
@@ -13,7 +13,6 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
-use hyper::body::Incoming;
 use lictor_base::time::Instant;
 use lictor_config::dial::with_host;
 use lictor_local::checks::protocol::{Pattern, RESPONSE_MAX};
@@ -21,7 +20,8 @@ use lictor_local::checks::{Outcome, Tail, TlsOptions};
 use lictor_pki::client;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{
-    ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, HeaderMap,
+    HeaderName, HeaderValue, LOCATION, PROXY_AUTHORIZATION, TRANSFER_ENCODING, USER_AGENT,
 };
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Method, Proxy, Response, StatusCode, Url};
@@ -69,11 +69,10 @@ impl HttpProbe<'_> {
     }
 }
 
-/// What a request has led to.
+/// The result of one request of a check.
 enum Step {
     Done(Outcome),
-    /// With whether the method and the body stay.
-    Redirected(Url, bool),
+    Redirect { to: Url, keeps_method: bool },
 }
 
 impl Execution<'_> {
@@ -82,8 +81,7 @@ impl Execution<'_> {
         self.try_http(probe, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
     }
 
-    /// Sends a request that needs no proxy, as those of most checks. A client for everything would cost more than the
-    /// request.
+    /// Sends one request without a proxy, as most checks do. Building a reqwest client would cost more than the request.
     async fn request_directly(
         &self,
         url: &Url,
@@ -132,7 +130,7 @@ impl Execution<'_> {
             .await?
         };
         let response = connection.send(request).await?;
-        let step = connection.drive(receive(response, url, probe)).await;
+        let step = connection.drive(receive(response.map(Body::wrap).into(), url, probe)).await;
         if let Some((target, until)) = target.zip(until) {
             self.release(target, connection, until);
         }
@@ -161,7 +159,7 @@ impl Execution<'_> {
             return None;
         }
         self.note_certificate(connection.certificate.as_deref());
-        let step = connection.drive(receive(response, url, probe)).await;
+        let step = connection.drive(receive(response.map(Body::wrap).into(), url, probe)).await;
         self.release(target, connection, until);
         Some(step)
     }
@@ -172,85 +170,45 @@ impl Execution<'_> {
         }
     }
 
-    /// A client for proxies, credentials and redirects.
-    fn http_client(&self, probe: &HttpProbe<'_>, headers: &HeaderMap) -> reqwest::ClientBuilder {
-        let redirects = if probe.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
+    /// Sends one request through a proxy of the environment.
+    async fn request_through(
+        &self,
+        proxy: Url,
+        url: &Url,
+        method: Method,
+        headers: HeaderMap,
+        probe: &HttpProbe<'_>,
+        limit: Duration,
+    ) -> Result<Step, Failure> {
         // Over HTTP/2, reqwest would send the URL's host beside a different `Host`, which servers may refuse.
         let protocols = if headers.contains_key(HOST) { &["http/1.1"] } else { client::HTTP };
-        Client::builder()
-            .redirect(redirects)
+        let client = Client::builder()
+            .proxy(Proxy::custom(move |_| Some(proxy.clone())))
+            .dns_resolver(Arc::new(ReqwestResolver(limit)))
+            .redirect(Policy::none())
             .pool_max_idle_per_host(0)
-            .referer(false)
             .tls_info(true)
             .http1_max_headers(HEADERS_MAX)
             .http2_max_header_list_size(HEADER_LIST_MAX)
             .tls_backend_preconfigured(self.tls_config(&probe.tls, protocols))
-    }
-
-    /// If connecting fails, `what` gets the address.
-    async fn try_http(&self, probe: HttpProbe<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
-        let mut url = Url::parse(&with_host(&probe.url))?;
-        let method = Method::from_bytes(probe.method.as_bytes())?;
-        let mut headers = headers(&probe.headers)?;
-        if self.monitor.is_some() {
-            return Box::pin(self.request_as_monitor(url, method, headers, probe, limit, what)).await;
-        }
-        // A redirect of another method may change the method, which is left to the client below.
-        let followed = !probe.follow_redirects || method.is_safe();
-        let anonymous = url.username().is_empty() && url.password().is_none();
-        if followed && anonymous && matches!(url.scheme(), "http" | "https") && self.shared.proxies.of(&url).is_none() {
-            let next = match self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await? {
-                Step::Done(outcome) => return Ok(outcome),
-                Step::Redirected(next, _) => next,
-            };
-            follow(&mut url, next, &mut headers);
-        }
-        let mut peers = Vec::new();
-        let server_name = Some(&probe.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
-        if server_name.is_some() || self.shared.proxies.of(&url).is_none() {
-            let host = url.host_str().unwrap_or_default().to_owned();
-            let port = url.port_or_known_default().unwrap_or_default();
-            peers = self.resolve(&format!("{host}:{port}"), limit).await?;
-            if let Some(name) = server_name {
-                // The client takes the name to request and to verify from the URL. So the name replaces the host in the
-                // URL, is resolved to the address of that host, and the Host header stays unchanged.
-                headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(&url))?);
-                url.set_host(Some(name))?;
-            }
-        }
-        let mut client = self.http_client(&probe, &headers).dns_resolver(Arc::new(ReqwestResolver(limit)));
-        if !peers.is_empty() {
-            client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &peers);
-        }
-        client = if server_name.is_some() {
-            // A proxy would resolve the name itself.
-            client.no_proxy()
-        } else {
-            let proxies = Arc::clone(&self.shared.proxies);
-            client.proxy(Proxy::custom(move |url| proxies.of(url)))
-        };
-        let sent = client.build()?.request(method, url).headers(headers).body(probe.body.clone()).send().await;
-        if let (Err(error), Some(peer)) = (&sent, peers.first())
-            && error.is_connect()
-            && os_error(error).is_some()
-        {
-            what.push_str(&format!(": dial tcp {peer}"));
-        }
-        let response = sent?;
+            .build()?;
+        let response = client.request(method, url.clone()).headers(headers).body(probe.body.clone()).send().await?;
         self.note_certificate(response.extensions().get().and_then(reqwest::tls::TlsInfo::peer_certificate));
-        Ok(read_outcome(response, &probe).await)
+        Ok(receive(response, url, probe).await)
     }
 
-    /// Follows redirects itself, so that `monitor.allow` applies to every connection.
-    async fn request_as_monitor(
-        &self,
-        mut url: Url,
-        mut method: Method,
-        mut headers: HeaderMap,
-        mut probe: HttpProbe<'_>,
-        limit: Duration,
-        what: &mut String,
-    ) -> Result<Outcome, Failure> {
+    /// A monitor uses no proxy, so that `monitor.allow` applies to every connection. Nor does a check with a TLS server name,
+    /// since reqwest verifies the host of the URL.
+    fn proxy_for(&self, url: &Url, probe: &HttpProbe<'_>) -> Option<Url> {
+        let has_server_name = url.scheme() == "https" && !probe.tls.server_name.is_empty();
+        if self.monitor.is_some() || has_server_name { None } else { self.shared.proxies.of(url) }
+    }
+
+    /// Follows redirects to the final response. If connecting fails, `what` gets the address.
+    async fn try_http(&self, mut probe: HttpProbe<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
+        let mut url = Url::parse(&with_host(&probe.url))?;
+        let mut method = Method::from_bytes(probe.method.as_bytes())?;
+        let mut headers = headers(&probe.headers)?;
         if !url.username().is_empty() || url.password().is_some() {
             let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
             let credentials = BASE64_STANDARD.encode(Cow::from(percent_decode_str(&credentials)));
@@ -258,18 +216,31 @@ impl Execution<'_> {
         }
         for _ in 0..=REDIRECTS_MAX {
             if !matches!(url.scheme(), "http" | "https") {
-                return Ok(Outcome::Forbidden("monitors request only http and https URLs".to_owned()));
-            }
-            let (next, repeats) =
-                match self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await? {
-                    Step::Done(outcome) => return Ok(outcome),
-                    Step::Redirected(next, repeats) => (next, repeats),
+                return match self.monitor {
+                    Some(_) => Ok(Outcome::Forbidden("monitors request only http and https URLs".to_owned())),
+                    None => Err("URL scheme is not allowed".into()),
                 };
-            if !repeats && method != Method::HEAD {
-                method = Method::GET;
-                probe.body = String::new();
             }
-            follow(&mut url, next, &mut headers);
+            let step = match self.proxy_for(&url, &probe) {
+                Some(proxy) => {
+                    Box::pin(self.request_through(proxy, &url, method.clone(), headers.clone(), &probe, limit)).await?
+                }
+                None => self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await?,
+            };
+            match step {
+                Step::Done(outcome) => return Ok(outcome),
+                Step::Redirect { to, keeps_method } => {
+                    // As in Go, any redirect but 307 and 308 is followed without the body.
+                    if !keeps_method && method != Method::HEAD {
+                        method = Method::GET;
+                        probe.body.clear();
+                        for name in [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING, TRANSFER_ENCODING] {
+                            headers.remove(name);
+                        }
+                    }
+                    follow(&mut url, to, &mut headers);
+                }
+            }
         }
         Err("too many redirects".into())
     }
@@ -278,22 +249,21 @@ impl Execution<'_> {
 fn follow(url: &mut Url, next: Url, headers: &mut HeaderMap) {
     if authority(&next) != authority(url) || (url.scheme(), next.scheme()) == ("https", "http") {
         // These are meant for the first host alone, and must not lose the protection of TLS.
-        for name in [AUTHORIZATION, COOKIE, HOST] {
+        for name in [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE, HOST] {
             headers.remove(name);
         }
     }
     *url = next;
 }
 
-async fn receive(response: hyper::Response<Incoming>, url: &Url, probe: &HttpProbe<'_>) -> Step {
-    let response: Response = response.map(Body::wrap).into();
+async fn receive(response: Response, url: &Url, probe: &HttpProbe<'_>) -> Step {
     match redirect(url, &response).filter(|_| probe.follow_redirects) {
-        Some(next) => Step::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
+        Some(to) => Step::Redirect { to, keeps_method: matches!(response.status().as_u16(), 307 | 308) },
         None => Step::Done(read_outcome(response, probe).await),
     }
 }
 
-/// The outcome of an answer, with what soon comes of its body.
+/// The outcome of a response, with the part of its body that arrives in time.
 async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome {
     let code = response.status();
     let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {

@@ -103,6 +103,35 @@ async fn http_follows_redirects_unless_told_otherwise() {
 }
 
 #[tokio::test]
+async fn only_307_and_308_keep_the_method() {
+    with_rustls();
+    let redirect = |status| format!("HTTP/1.1 {status} Moved\r\nlocation: /next\r\nconnection: close\r\n\r\n");
+    let end = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
+    let (address, task) = server(vec![redirect(307), redirect(308), redirect(302), end]).await;
+    let mut probe = http(format!("http://user:pw@{address}/"));
+    if let Probe::Http { method, headers, .. } = &mut probe {
+        *method = "POST".to_owned();
+        headers.insert("Content-Type".into(), vec!["text/plain".into()]);
+    }
+    assert!(matches!(run(probe).await, Outcome::Answered { code: 200, .. }));
+    let requests = task.await.unwrap();
+    let methods: Vec<_> = requests.iter().map(|request| request.split(' ').next().unwrap()).collect();
+    assert_eq!(methods, ["post", "post", "post", "get"]);
+    assert!(requests[2].contains("content-type") && !requests[3].contains("content-type"), "{requests:?}");
+    assert!(requests.iter().all(|request| request.contains("authorization: basic")), "{requests:?}");
+}
+
+#[tokio::test]
+async fn a_loop_of_redirects_fails() {
+    with_rustls();
+    let redirect = "HTTP/1.1 302 Found\r\nlocation: /\r\nconnection: close\r\n\r\n".to_owned();
+    let (address, task) = server(vec![redirect; 11]).await;
+    let outcome = run(http(format!("http://{address}/"))).await;
+    assert_eq!(outcome, Outcome::Failed(format!("Get \"http://{address}/\": too many redirects")));
+    assert_eq!(task.await.unwrap().len(), 11);
+}
+
+#[tokio::test]
 async fn credentials_reach_their_host_and_no_other() {
     with_rustls();
     let end = || "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
