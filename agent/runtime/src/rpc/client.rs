@@ -1,14 +1,11 @@
-//! Requests of an agent to servers: calls on shared connections (`lines.rs`), and two long-lived streams of messages to
-//! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
+//! The connections of an agent to servers, and its requests on them.
 
 use super::batch::PendingBatches;
+use super::consensus::{Stream, StreamKey};
 use super::pool::{CALLS_MAX, Class, ConnectionPool, ServerConnection};
 use super::revocable::RevocableStream;
-use crate::body::channel::ChannelBody;
 use crate::body::slices::SLICE_MAX;
-use crate::body::{FrameReader, frame, read_into, whole};
-use crate::handle::Handle;
-use crate::handle::mailbox::Lane;
+use crate::body::{read_into, whole};
 use crate::limits::budget::Budget;
 use crate::limits::pacing::{self, Pacer};
 use crate::os::{clock, task};
@@ -18,34 +15,30 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::hub::BULK;
 use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
-    self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
-    Saved, Signature, Submission, Submitted, Told,
+    self, Answered, AskedCertificate, AskedPart, AskedSettings, CALL_MAX, Failed, Forwarded, Hello, Paths, Submission,
+    Submitted, Told,
 };
 use lictor_api::state::State;
 use lictor_api::state::federation::SILENCE_MAX;
 use lictor_base::sync::lock;
 use lictor_catalog::Store;
+use lictor_consensus::EngineId;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
-use lictor_consensus::{EngineId, Envelope, News};
-use lictor_core::event::Event;
-use lictor_core::unserved::Unserved;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 /// Maximum size of the answer to the first request on a connection, in bytes.
@@ -60,11 +53,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A ping waits behind what the kernel and TLS have accepted of an upload.
 const REMOTE_PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
-const ENVELOPES_MAX: usize = 4096;
-const ENVELOPES_BYTES_MAX: usize = 128 << 20;
-/// Maximum number of queued chunks of a store.
-const CHUNKS_MAX: usize = 8;
 /// Maximum number of unread bytes of one response.
 const STREAM_WINDOW: u32 = 250 << 10;
 /// The largest that HTTP/2 allows, so that responses that wait for memory leave room for the others.
@@ -74,33 +62,8 @@ const _: () = assert!(STREAM_WINDOW as usize * CALLS_MAX < CONNECTION_WINDOW as 
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
 
-/// A consensus peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
-type StreamKey = (EngineId, bool);
-
 /// A request by its path. It is encoded when the server turns out to have that path.
 pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
-
-/// Queue of messages to one peer.
-#[derive(Debug)]
-struct Stream {
-    /// Distinguishes this stream from earlier and later ones to the same peer.
-    number: u64,
-    address: SocketAddr,
-    envelopes: mpsc::Sender<BodyItem>,
-    /// Total number of bytes that were queued, and of those that have left the queue.
-    queued: usize,
-    dequeued: Arc<AtomicUsize>,
-}
-
-impl Stream {
-    fn push(&mut self, envelope: Envelope) {
-        let queued = self.queued + envelope.size();
-        let fits = queued - self.dequeued.load(Ordering::Relaxed) <= ENVELOPES_BYTES_MAX;
-        if fits && self.envelopes.try_send(BodyItem::Envelope(envelope)).is_ok() {
-            self.queued = queued;
-        }
-    }
-}
 
 /// All connections of this agent to servers.
 #[derive(Debug)]
@@ -116,8 +79,8 @@ pub struct Client {
     pub(super) batches: PendingBatches,
     responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
-    envelopes: Mutex<HashMap<StreamKey, Stream>>,
-    streams: AtomicU64,
+    pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
+    pub(super) streams: AtomicU64,
     from: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
     pub hello_failed: Notify,
@@ -178,12 +141,6 @@ impl Client {
         self.from.get().copied()
     }
 
-    /// Sender and receiver of a message: the address may belong to another engine by now, for example after the
-    /// server's data directory was emptied.
-    fn signature(&self, to: EngineId) -> Bytes {
-        rpc::encode(&Signature { from: self.engine().unwrap_or_default(), to })
-    }
-
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
         self.connect_local(to, Class::Short).await
     }
@@ -210,7 +167,7 @@ impl Client {
         Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: Some(Pacer::default()) })
     }
 
-    async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
+    pub(super) async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
         if class.is_remote() { self.connect_remote(to).await } else { self.connect_local(to, class).await }
     }
 
@@ -437,27 +394,6 @@ impl Client {
         rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
-    /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
-    pub async fn save(
-        &self,
-        to: SocketAddr,
-        message: &AskedToSave,
-        token: &str,
-    ) -> Result<Result<(Saved, ChannelBody), Unserved>, Failed> {
-        let ServerConnection { sender, paths, .. } = self.connect(to).await?;
-        let (path, body) = if paths.serve("/save/2") {
-            ("/save/2", rpc::encode(&(message, token)))
-        } else {
-            ("/save", rpc::encode(message))
-        };
-        begin_backup(sender, path, body, Duration::from_millis(message.budget_ms)).await
-    }
-
-    /// As [`Client::save`], for the paths that lead to another datacenter.
-    pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, Failed> {
-        begin_backup(self.connect_for(to, class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
-    }
-
     /// Fetches a part of the catalog; `None` if it is the one that is known by this fingerprint.
     ///
     /// # Errors
@@ -480,93 +416,6 @@ impl Client {
     pub async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
         self.send(to, Class::Short, &[("/bootstrap", &|| message.encode())], CONNECT_TIMEOUT).await.map(drop)
     }
-
-    /// Queues a message for a peer, or drops it when the peer is slow, as a network would.
-    pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
-        let key = (to, envelope.is_bulk());
-        let mut envelopes = lock(&self.envelopes);
-        // A broken stream stays in the map during the pause before the next attempt: messages queued meanwhile are
-        // lost.
-        if let Some(stream) = envelopes.get_mut(&key).filter(|stream| stream.address == address) {
-            stream.push(envelope);
-            return;
-        }
-        let number = self.streams.fetch_add(1, Ordering::Relaxed);
-        let (sender, queue) = mpsc::channel(ENVELOPES_MAX);
-        let mut stream = Stream { number, address, envelopes: sender, queued: 0, dequeued: Arc::default() };
-        let queue =
-            QueueBody { first: Some(frame(&self.signature(to))), queue, dequeued: Arc::clone(&stream.dequeued) };
-        stream.push(envelope);
-        envelopes.insert(key, stream);
-        task::spawn(Arc::clone(self).run_stream(Arc::clone(handle), key, number, address, queue));
-    }
-
-    /// Sends messages to one peer until the stream breaks; the next message then opens a new one.
-    async fn run_stream(
-        self: Arc<Self>,
-        handle: Arc<Handle>,
-        key: StreamKey,
-        number: u64,
-        address: SocketAddr,
-        queue: QueueBody,
-    ) {
-        let peer = key.0;
-        let connected = self.connect(address).await;
-        if let Err(Failed::Refused(reason)) = &connected {
-            tracing::warn!("{address} refused the Raft connection: {reason}");
-        }
-        if let Ok(ServerConnection { mut sender, .. }) = connected {
-            let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Reconnected });
-            let _ = post(&mut sender, "/letters", queue.boxed_unsync()).await;
-        }
-        // A pause before the next attempt, so that not every dropped message dials a dead address again.
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        {
-            let mut envelopes = lock(&self.envelopes);
-            // A stream to another address may have replaced this one, and must stay.
-            if envelopes.get(&key).is_some_and(|stream| stream.number == number) {
-                envelopes.remove(&key);
-            }
-        }
-        let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Unreachable });
-    }
-
-    /// Sends a message together with a snapshot of the state, and reports the result.
-    pub async fn state(
-        self: Arc<Self>,
-        handle: Arc<Handle>,
-        to: EngineId,
-        address: SocketAddr,
-        envelope: Envelope,
-        store: Store,
-    ) {
-        let (chunks, queue) = mpsc::channel(CHUNKS_MAX);
-        // Encoding a large state takes long, so it runs neither on the agent's thread nor on the runtime's.
-        let encoder = tokio::task::spawn_blocking(move || {
-            for chunk in store.chunks() {
-                if chunks.blocking_send(BodyItem::Chunk(chunk.into())).is_err() {
-                    return;
-                }
-            }
-        });
-        let sent = async {
-            let ServerConnection { mut sender, .. } = self.connect(address).await?;
-            let head = [frame(&self.signature(to)), frame(&envelope.encode())].concat();
-            let body = QueueBody { first: Some(head.into()), queue, dequeued: Arc::default() }.boxed_unsync();
-            let response = post(&mut sender, "/state", body).await.or(Err(Failed::Lost))?;
-            if response.status() == StatusCode::OK { Ok(()) } else { Err(Failed::Lost) }
-        }
-        .await;
-        encoder.abort();
-        if let Err(failed) = &sent {
-            tracing::warn!(%to, %address, "a snapshot was not delivered: {failed:?}");
-        }
-        let news = if sent.is_ok() { News::SnapshotArrived } else { News::SnapshotLost };
-        // The engine sends nothing to that peer until it gets this event, so it must not be dropped.
-        while handle.mailbox.push(Lane::Consensus, Event::Peer { peer: to, news }).is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
 }
 
 /// A request that was never sent is reported as cancelled. One that a stopping server has not read gets its GOAWAY.
@@ -577,29 +426,8 @@ fn failure(error: &hyper::Error) -> Failed {
     if error.is_canceled() || cause.is_some_and(is_unread) { Failed::NotSent } else { Failed::Lost }
 }
 
-fn class_of(path: &str) -> Class {
+pub(super) fn class_of(path: &str) -> Class {
     if wan::is_remote(path) { Class::Remote } else { Class::Short }
-}
-
-type Backup = Result<(Saved, ChannelBody), Unserved>;
-
-async fn begin_backup(
-    mut sender: Sender,
-    path: &'static str,
-    body: Bytes,
-    timeout: Duration,
-) -> Result<Backup, Failed> {
-    let begun = async {
-        let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
-        if response.status() != StatusCode::OK {
-            return Err(refusal(response).await);
-        }
-        let mut frames = FrameReader::new(response.into_body(), 4096);
-        let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
-        let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
-        Ok(head.map(|saved| (saved, ChannelBody::relayed(frames))))
-    };
-    tokio::time::timeout(timeout, begun).await.unwrap_or(Err(Failed::Lost))
 }
 
 /// The answer to the first request on a connection.
@@ -618,7 +446,7 @@ pub(super) async fn refusal(response: Response<Incoming>) -> Failed {
     Failed::Refused(String::from_utf8_lossy(&reason).into_owned())
 }
 
-fn full(body: Bytes) -> Payload {
+pub(super) fn full(body: Bytes) -> Payload {
     Full::new(body).boxed_unsync()
 }
 
@@ -637,45 +465,6 @@ fn request(path: &'static str, body: Payload) -> Request<Payload> {
         .build()
         .expect("the parts are constants");
     request
-}
-
-/// An item of a queue. Messages are encoded when they leave it, which saves work on the agent's thread and copies in
-/// the queue.
-pub(super) enum BodyItem {
-    Envelope(Envelope),
-    Chunk(Bytes),
-}
-
-/// A body that sends the items of a queue.
-pub(super) struct QueueBody {
-    pub(super) first: Option<Bytes>,
-    pub(super) queue: mpsc::Receiver<BodyItem>,
-    /// Bytes that have left the queue.
-    pub(super) dequeued: Arc<AtomicUsize>,
-}
-
-impl Body for QueueBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(first) = self.first.take() {
-            return Poll::Ready(Some(Ok(Frame::data(first))));
-        }
-        self.queue.poll_recv(context).map(|part| {
-            let bytes = match part? {
-                BodyItem::Envelope(envelope) => {
-                    self.dequeued.fetch_add(envelope.size(), Ordering::Relaxed);
-                    frame(&envelope.encode())
-                }
-                BodyItem::Chunk(bytes) => bytes,
-            };
-            Some(Ok(Frame::data(bytes)))
-        })
-    }
 }
 
 #[cfg(test)]

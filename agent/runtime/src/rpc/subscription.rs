@@ -1,7 +1,8 @@
 //! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
 //! The client's first frame is its token.
 
-use super::client::{BodyItem, Client, QueueBody, post, refusal};
+use super::client::{Client, post, refusal};
+use super::consensus::{BodyItem, QueueBody};
 use super::follow::{self, Feed, FeedAdapter};
 use super::pool::{Class, ServerConnection};
 use crate::body::{FrameReader, frame};
