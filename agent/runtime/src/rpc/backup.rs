@@ -5,12 +5,41 @@ use super::pool::ServerConnection;
 use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::time::Duration;
+
+/// In a refusal: `true` if the client's token is the cause, else `false`. The status is 403 in both cases.
+pub(crate) const DENIED: &str = "x-lictor-denied";
+
+/// Why a server sends no backup.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum BackupError {
+    /// The client's token is unknown, or lacks the permission.
+    Denied(String),
+    Failed(Failed),
+}
+
+impl From<Failed> for BackupError {
+    fn from(failed: Failed) -> Self {
+        Self::Failed(failed)
+    }
+}
+
+impl BackupError {
+    fn of_refusal(denied: Option<&HeaderValue>, refusal: Failed) -> Self {
+        let Failed::Refused(reason) = refusal else { return Self::Failed(refusal) };
+        let is_denied = match denied {
+            Some(denied) => denied == "true",
+            // Servers of earlier releases send no such header, and tell a denial only by Consul's words.
+            None => reason.starts_with("Permission denied") || reason.ends_with("ACL not found"),
+        };
+        if is_denied { Self::Denied(reason) } else { Self::Failed(Failed::Refused(reason)) }
+    }
+}
 
 impl Client {
     /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
@@ -26,11 +55,14 @@ impl Client {
         } else {
             ("/save", rpc::encode(message))
         };
-        begin_backup(sender, path, body, Duration::from_millis(message.budget_ms)).await
+        begin_backup(sender, path, body, Duration::from_millis(message.budget_ms)).await.map_err(|error| match error {
+            BackupError::Denied(reason) => Failed::Refused(reason),
+            BackupError::Failed(failed) => failed,
+        })
     }
 
     /// As [`Client::save`], for the paths that lead to another datacenter.
-    pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, Failed> {
+    pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, BackupError> {
         begin_backup(self.connect_for(to, class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
     }
 }
@@ -42,16 +74,38 @@ async fn begin_backup(
     path: &'static str,
     body: Bytes,
     timeout: Duration,
-) -> Result<Backup, Failed> {
+) -> Result<Backup, BackupError> {
     let begun = async {
         let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
         if response.status() != StatusCode::OK {
-            return Err(refusal(response).await);
+            let denied = response.headers().get(DENIED).cloned();
+            return Err(BackupError::of_refusal(denied.as_ref(), refusal(response).await));
         }
         let mut frames = FrameReader::new(response.into_body(), 4096);
         let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
         let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
         Ok(head.map(|saved| (saved, ChannelBody::relayed(frames))))
     };
-    tokio::time::timeout(timeout, begun).await.unwrap_or(Err(Failed::Lost))
+    tokio::time::timeout(timeout, begun).await.unwrap_or(Err(BackupError::Failed(Failed::Lost)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_decides_whether_a_refusal_is_a_denial() {
+        let is_denied = |header: Option<&'static str>, reason: &str| {
+            let header = header.map(HeaderValue::from_static);
+            matches!(
+                BackupError::of_refusal(header.as_ref(), Failed::Refused(reason.to_owned())),
+                BackupError::Denied(_)
+            )
+        };
+        assert!(is_denied(Some("true"), "in any words"));
+        assert!(!is_denied(Some("false"), "No path to datacenter ACL not found"));
+        assert!(is_denied(None, "Permission denied: the client lacks acl:write"));
+        assert!(is_denied(None, "ACL not found"));
+        assert!(!is_denied(None, "No path to datacenter"));
+    }
 }

@@ -4,6 +4,7 @@
 use super::Dispatcher;
 use crate::body::channel::{self, ChannelBody};
 use crate::os::clock;
+use crate::rpc::backup::BackupError;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
 use lictor_api::forward::{self, CALL_TIMEOUT, budget_ms, deadline, elsewhere, repeat, trusted, try_each};
@@ -79,11 +80,9 @@ impl Dispatcher {
             match response {
                 Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
                 Some(Ok(Err(why))) => failure = forward::given_up(why),
-                Some(Err(Failed::Refused(why))) => {
-                    let is_denied = why.starts_with("Permission denied") || why.ends_with("ACL not found");
-                    failure = Reply::text(if is_denied { 403 } else { 500 }, why);
-                }
-                Some(Err(Failed::NotSent | Failed::Lost)) | None => {}
+                Some(Err(BackupError::Denied(reason))) => failure = Reply::text(403, reason),
+                Some(Err(BackupError::Failed(Failed::Refused(reason)))) => failure = Reply::text(500, reason),
+                Some(Err(BackupError::Failed(Failed::NotSent | Failed::Lost))) | None => {}
             }
         }
         Err(failure)

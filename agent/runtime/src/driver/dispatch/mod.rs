@@ -12,7 +12,7 @@ use crate::limits::quota::{self, AnonymousQuota, Permit, QuotaError};
 use crate::limits::rates::RateLimiter;
 use crate::net::join;
 use crate::net::mdns::MdnsDiscovery;
-use crate::os::clock::{self};
+use crate::os::clock;
 use crate::os::throttle::throttled;
 use crate::rpc::client::Client;
 use crate::storage::tokens::TokenFile;

@@ -15,12 +15,13 @@ use crate::net::listener;
 use crate::os::socket::keep_alive;
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
+use crate::rpc::backup::DENIED;
 use crate::telemetry::meter::Metric;
 use crate::tls::Tls;
 use crate::tls::session::{CHECK_INTERVAL, Session};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
@@ -271,7 +272,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
                 connection.message(body, MESSAGE_MAX).await?;
             match Box::pin(dispatcher.save_remote(&datacenter, request.consistency, &token)).await {
                 Ok(backup) => archive(backup),
-                Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
+                Err(failure) => refuse_backup(failure.body, failure.status == 403),
             }
         }
         Endpoint::Unary(request @ Unary::Remote { .. }) => {
@@ -341,6 +342,12 @@ async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Di
     }
 }
 
+fn refuse_backup(reason: Bytes, is_denied: bool) -> PortResponse {
+    let mut response = reply(StatusCode::FORBIDDEN, reason);
+    response.headers_mut().insert(DENIED, HeaderValue::from_static(if is_denied { "true" } else { "false" }));
+    response
+}
+
 fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
     frame(&rpc::encode(&head))
 }
@@ -354,7 +361,7 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Po
     let (request, token) = port::with_token(&body, token)?;
     Ok(match connection.dispatcher.save_forwarded(request, &token).await {
         Ok(Ok(backup)) => archive(backup),
-        Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
+        Ok(Err(denial)) => refuse_backup(denial.into(), true),
         Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
     })
 }
