@@ -1,4 +1,4 @@
-//! What a starting agent says of itself in the terminal.
+//! The banner that a starting agent prints.
 
 use lictor_config::{AclConfig, HttpAddr, Resolved, TlsConfig};
 use std::fmt::Write as _;

@@ -35,7 +35,7 @@ impl EmbeddedAgent {
     /// Returns at once. A failed start is reported by [`Self::stopped`].
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// If the thread cannot be created.
     pub fn spawn(config: Resolved, sources: Box<dyn ConfigSource + Send>, log: LogHandle) -> io::Result<Self> {
         let (states, state) = watch::channel(State::Starting);
         let (stop, stop_requested) = oneshot::channel();

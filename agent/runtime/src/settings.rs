@@ -61,7 +61,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     }
 }
 
-/// The part of the configuration that this agent's services and checks follow.
+/// The settings for this agent's own node, services and checks.
 pub(crate) fn owned_settings(config: &Resolved, me: Uuid) -> Settings {
     Settings {
         node: own_node(config, me),

@@ -21,8 +21,11 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
     let mut rejected = None;
     loop {
         let address = config.addresses.advertise;
-        let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
-        let Some(current) = is_doubtful.then(|| sources.detect_address()).flatten() else { return Ok(config) };
+        let may_precede_dhcp = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
+        if !may_precede_dhcp {
+            return Ok(config);
+        }
+        let Some(current) = sources.detect_address() else { return Ok(config) };
         config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
         if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {

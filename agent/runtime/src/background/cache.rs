@@ -24,7 +24,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join("parts")
 }
 
-/// Takes what an earlier run has left. A file that is damaged costs only what is in it.
+/// Loads the cache of an earlier run. A damaged file is ignored.
 pub fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Ok(bytes) = std::fs::read(path(dir)) else { return };

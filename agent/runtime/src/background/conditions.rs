@@ -68,7 +68,7 @@ async fn examine_packet_size(dispatcher: &Dispatcher) {
         servers.sort_unstable();
         let probes = servers.iter().map(|server| dispatcher.client.loses_large_packets(*server));
         let found = servers.iter().zip(join_all(probes).await).find_map(|(server, loses)| loses.then_some(*server));
-        // Once may be a pause of the server.
+        // A single failure may be a pause of the server, so it takes two in a row.
         let confirmed = std::mem::replace(&mut suspect, found).and(found);
         let detail =
             confirmed.map(|server| format!("the server at {server} responds to small requests, but not to large ones"));

@@ -6,7 +6,7 @@ use crate::driver::dispatch::Dispatcher;
 use lictor_api::tasks;
 use std::sync::Arc;
 
-/// Tells the catalog what is new, as long as the agent runs.
+/// Writes new dependencies to the catalog, as long as the agent runs.
 pub async fn run(dispatcher: Arc<Dispatcher>) {
     tasks::dependencies::run(&*dispatcher, &dispatcher.dependencies).await;
 }

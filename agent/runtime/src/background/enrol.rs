@@ -1,5 +1,5 @@
-//! What servers give to client agents that are new: with `auto_config` the settings that they lack, with `auto_encrypt` a
-//! certificate. The agent cannot start without them, so it waits for the servers as long as it takes.
+//! Enrols a new client agent: servers send it its settings with `auto_config`, and a certificate with
+//! `auto_encrypt`. The agent cannot start without them, so it waits for the servers as long as it takes.
 
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::{ResolveError, resolve, resolve_configured};
@@ -233,7 +233,7 @@ async fn find_servers(facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<Server
     Ok(ServerCandidates { addresses, is_port_uncertain })
 }
 
-/// Shows the certificate of the last start, if it is still valid.
+/// Uses the certificate of the last run, if it is still valid.
 fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
     let stored = config.data_dir.as_ref().and_then(|dir| std::fs::read(dir.join(CERTIFICATE)).ok()).unwrap_or_default();
     match (CertificateDer::from_pem_slice(&stored), PrivateSec1KeyDer::from_pem_slice(&stored)) {
@@ -244,8 +244,8 @@ fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
     }
 }
 
-/// Replaces the certificate when two thirds of its life have passed, and when a server does not let the agent in: after a restored
-/// backup the cluster may have another authority. Runs for ever.
+/// Replaces the certificate when two thirds of its life have passed, and when a server rejects the agent: after a restored
+/// backup the cluster may have another CA. Runs for ever.
 pub async fn renew(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let certificate = Certificate { client: &dispatcher.client, tls: &tls, config: &dispatcher.handle.facts.config };
     tasks::enrol::renew(&*dispatcher, &certificate).await;
@@ -281,7 +281,7 @@ impl AgentCertificate for Certificate<'_> {
     }
 }
 
-/// On a server: trusts the agents that have a certificate of the cluster's own authority, whichever that is. Runs for ever.
+/// On a server: trusts the agents that have a certificate of the cluster's own CA, also after a rotation. Runs for ever.
 pub async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     tasks::ca::trust_roots(&*dispatcher, |roots| tls.trust_all(roots.iter().map(|root| &*root.certificate))).await;
 }

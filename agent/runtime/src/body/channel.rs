@@ -15,9 +15,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
-/// Maximum number of queued pieces.
+/// Maximum number of queued chunks.
 const QUEUE: usize = 8;
-/// Size of the pieces in which written bytes are sent.
+/// Size of the chunks in which written bytes are sent.
 const CHUNK_SIZE: usize = 64 << 10;
 /// Maximum time without progress before a body is given up.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but writing the keys of gossip. Its
+//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but writing the gossip keys. Its
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
 use super::dispatch::Dispatcher;
@@ -75,7 +75,9 @@ impl EffectRunner {
                 let client = Arc::clone(&self.client);
                 let handle = Arc::clone(&self.handle);
                 match state {
-                    Some(store) => drop(task::spawn(client.state(handle, to, address, envelope, store))),
+                    Some(store) => {
+                        task::spawn(client.state(handle, to, address, envelope, store));
+                    }
                     None => client.envelope(&handle, to, address, envelope),
                 }
             }
@@ -87,7 +89,7 @@ impl EffectRunner {
             Effect::Lineage(lineage) => self.set_cluster(lineage),
             Effect::KeepHistory(history) => {
                 *self.dispatcher.state.servers().history() = history;
-                // So that the next list is stored with it.
+                // The history is persisted with the peers, so their next list must count as changed.
                 self.peers.clear();
             }
             Effect::KeepHold(level) => self.persist("the hold of the upgrade", |dir| hold::write(dir, level)),
@@ -97,7 +99,10 @@ impl EffectRunner {
                     let _ = disk.send(job);
                 }
             }
-            Effect::Retire(store) => drop(tokio::task::spawn_blocking(move || drop(store))),
+            Effect::Retire(store) => {
+                // Freeing a large catalog takes long.
+                tokio::task::spawn_blocking(move || drop(store));
+            }
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 task::spawn(async move {
@@ -124,7 +129,9 @@ impl EffectRunner {
                 self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
             }
             Effect::Wan(effect) => self.carry_out_wan(effect),
-            Effect::Exit(ending) => drop(self.endings.send(ending)),
+            Effect::Exit(ending) => {
+                let _ = self.endings.send(ending);
+            }
         }
     }
 
@@ -150,7 +157,7 @@ impl EffectRunner {
         if join::set_cluster(&*self.dispatcher, lineage) && !self.handle.facts.config.server {
             self.client.disconnect();
         }
-        // So that the next list is stored.
+        // The cluster is persisted with the peers, so their next list must count as changed.
         self.peers.clear();
     }
 
@@ -201,7 +208,7 @@ impl EffectRunner {
         }
         if replaced {
             // This may drop the last reference to the old catalog, which takes long.
-            drop(tokio::task::spawn_blocking(move || drop(old)));
+            tokio::task::spawn_blocking(move || drop(old));
         }
     }
 
@@ -220,8 +227,8 @@ impl EffectRunner {
         }
     }
 
-    /// Shows and stores the keys of gossip, before the change is answered. If they cannot be written, the change counts until the
-    /// next start, and the log says so.
+    /// Publishes and persists the gossip keys, before the change is acknowledged. If they cannot be written, the change lasts
+    /// only until the next start.
     fn persist_keys(&self, keys: &[Key]) {
         self.handle.gossip_key.store(keys.first().cloned().map(Arc::new));
         let config = &self.handle.facts.config;

@@ -66,7 +66,7 @@ impl PendingResponses {
     }
 }
 
-/// Sends a request to a member over TCP and passes the answer to the agent.
+/// Sends a request to a member over TCP and passes the response to the agent.
 pub async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
     dial_in(Pool::Lan, to, dial, body, handle).await;
 }

@@ -45,7 +45,7 @@ impl Hub {
     /// Starts the thread. Large results are evaluated on the current tokio runtime's blocking threads, if there is one.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// If the thread cannot be created.
     pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
         // Later views are passed on only if they differ, and this one already has the registrations from disk.
@@ -132,7 +132,7 @@ struct Cancel<'a> {
 }
 
 impl Cancel<'_> {
-    /// The answer has arrived: there is nothing to remove.
+    /// The response has arrived: there is nothing to remove.
     fn disarm(mut self) {
         self.id = 0;
     }

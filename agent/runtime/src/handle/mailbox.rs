@@ -1,4 +1,4 @@
-//! The queue of the agent's thread: lanes in order of urgency, each bounded, with one place to wait.
+//! The queue of the state machine's thread: lanes in order of urgency, each bounded, with one place to wait.
 //!
 //! Raft messages come first, then gossip, the disk, probes, and calls. A turn takes a limited number of packets and of
 //! calls, and everything else that waits, so that a flood of either delays a heartbeat by at most one turn and never

@@ -1,4 +1,4 @@
-//! Access to the agent's thread from everywhere else: reads its published views, and sends it requests.
+//! Access to the state machine's thread from everywhere else: reads its published views, and sends it requests.
 //!
 //! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
 
@@ -29,10 +29,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{oneshot, watch};
 
-/// Callers that wait for an answer, by ticket.
+/// Callers that wait for a response, by ticket.
 type Waiters = HashMap<Ticket, oneshot::Sender<Answer>>;
 
-/// State shared between the agent's thread and its callers.
+/// State shared between the state machine's thread and its callers.
 #[derive(Debug)]
 pub struct Handle {
     pub facts: Arc<Facts>,
@@ -42,7 +42,7 @@ pub struct Handle {
     pub meter: Meter,
     /// How metrics are named, and which are shown.
     pub telemetry: ArcSwap<Telemetry>,
-    /// Rises whenever leader, epoch, readiness or the living servers change, so that held calls are retried.
+    /// Rises whenever leader, epoch, readiness or the living servers change, so that waiting requests are retried.
     pub leadership: watch::Sender<u64>,
     /// The key that seals gossip.
     pub gossip_key: ArcSwapOption<Key>,
@@ -63,7 +63,7 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// Reads something out of the agent's present state.
+    /// Reads from the agent's present state.
     pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
         let view = self.view.load_full();
         let local = self.local.load_full();
@@ -97,8 +97,8 @@ impl Handle {
         lock(&self.waiting)
     }
 
-    /// Shows a local view to readers, unless they have a newer one. The agent's thread does it, and the hub's before it
-    /// answers from that view: the client's next read must not show an older one.
+    /// Publishes a local view, unless readers have a newer one. Both the state machine's thread and the hub's call it, the latter
+    /// before it responds from that view: the client's next read must not show an older one.
     pub fn show_local(&self, local: &Arc<LocalView>) {
         self.local.rcu(|shown| Arc::clone(if shown.version < local.version { local } else { shown }));
     }
@@ -108,7 +108,7 @@ impl Handle {
         self.tickets.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Sends an answer to the caller that waits under the ticket, if it still does.
+    /// Sends a response to the caller that waits under the ticket, if it still does.
     pub fn answer(&self, ticket: Ticket, answer: Answer) {
         let waiter = self.waiting().remove(&ticket);
         if let Some(waiter) = waiter {
@@ -176,12 +176,12 @@ impl Handle {
         answer
     }
 
-    /// Has the agent carry out an action.
+    /// Has the state machine perform an action.
     pub async fn act(&self, act: Act, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 
-    /// Hands over settings that were read again.
+    /// Passes reloaded settings to the state machine.
     pub async fn configure(&self, owned: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
     }

@@ -14,7 +14,7 @@ const HOLD_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct Budget(Arc<Semaphore>);
 
-/// Room for one response.
+/// Memory that is reserved for one response.
 pub(crate) struct Reservation(Option<OwnedSemaphorePermit>);
 
 impl Default for Budget {
@@ -24,7 +24,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Waits for room, in order of arrival. Zero bytes never wait.
+    /// Waits for memory, in order of arrival. Zero bytes never wait.
     pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
         if bytes == 0 {
             return Reservation(None);
@@ -35,7 +35,7 @@ impl Budget {
 }
 
 impl Reservation {
-    /// The same body, which keeps the room that it needs until its last clone is dropped.
+    /// The same body, which holds its part of the reservation until its last clone is dropped.
     pub(crate) fn cover(self, body: Bytes) -> Bytes {
         let Some(permit) = self.0.and_then(|mut all| all.split(body.len().min(all.num_permits()))) else { return body };
         let (alive, dropped) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! How many calls are served per second (`limits.rpc_rate`, `limits.request_limits`).
+//! How many requests are served per second (`limits.rpc_rate`, `limits.request_limits`).
 
 use arc_swap::ArcSwap;
 use lictor_api::call::Reply;
@@ -8,11 +8,11 @@ use lictor_config::{Enforcement, Rate, RateLimits};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Calls are counted as if each kept a place for as long as the rate says. A call that would have to wait longer than the
-/// burst allows is over the limit.
+/// The generic cell rate algorithm: each request is scheduled one interval after the last, and one that would have to wait
+/// longer than the burst allows is over the limit.
 #[derive(Debug, Default)]
 struct Schedule {
-    /// When the last place will be free, in ns.
+    /// When the interval of the last request ends, in ns.
     free_at: AtomicU64,
 }
 
@@ -42,18 +42,23 @@ pub struct RateLimiter {
     calls: Schedule,
 }
 
-/// A call that is over a limit.
+/// A request that is over a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RateExceeded {
     pub limit: &'static str,
-    /// The answer; `None` if the limit is only watched.
+    /// The response; `None` if the limit is not enforced.
     pub refusal: Option<Reply>,
 }
 
 impl RateLimiter {
     pub fn new(limits: RateLimits, server: bool) -> Self {
-        let (reads, writes, calls) = Default::default();
-        Self { limits: ArcSwap::from_pointee(limits), server, reads, writes, calls }
+        Self {
+            limits: ArcSwap::from_pointee(limits),
+            server,
+            reads: Schedule::default(),
+            writes: Schedule::default(),
+            calls: Schedule::default(),
+        }
     }
 
     /// Changes the limits, and begins to count anew.
@@ -64,7 +69,7 @@ impl RateLimiter {
         }
     }
 
-    /// Counts a call about the catalog: on a server one that it serves, on another agent one that it passes on.
+    /// Counts a request to the catalog, which a server serves or a client agent forwards.
     pub fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
         let limits = self.limits.load();
         let (schedule, rate, limit, enforced) = match operation {

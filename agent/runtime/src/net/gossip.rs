@@ -1,4 +1,4 @@
-//! Gossip's sockets: packets over UDP, and requests over TCP on the same port. Request and answer are one frame each.
+//! Gossip's sockets: packets over UDP, and requests over TCP on the same port. Request and response are one frame each.
 
 use bytes::Bytes;
 use lictor_gossip::DialError;
@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Maximum size of a request or an answer, which carries the whole member list with its tags.
+/// Maximum size of a request or a response, which carries the whole member list with its tags.
 const BODY_MAX: u32 = 8 << 20;
-/// Maximum time for a request and its answer.
+/// Maximum time for a request and its response.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Errors are ignored: gossip tolerates lost packets.
 pub(crate) fn send(socket: &std::net::UdpSocket, packet: &[u8], to: SocketAddr) {

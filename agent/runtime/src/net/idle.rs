@@ -1,9 +1,9 @@
-//! Closes connections without a request after a while, so that they do not hold their places for ever.
+//! Closes connections without a request after a while, so that they do not count against the limits for ever.
 
 use std::pin::Pin;
 use std::time::Duration;
 
-/// Serves a connection to its end, or gives it up when `asked` is still false after `limit`. hyper's own timeouts start
+/// Serves a connection to its end, or gives it up when `has_request` is still false after `limit`. hyper's own timeouts start
 /// only when it knows the version of HTTP, which a silent client never reveals.
 pub async fn unless_silent(mut serving: Pin<&mut impl Future>, has_request: impl Fn() -> bool, limit: Duration) {
     if tokio::time::timeout(limit, &mut serving).await.is_err() && has_request() {

@@ -1,4 +1,4 @@
-//! Closes connections so that what was said last on them arrives.
+//! Closes connections so that their last response arrives.
 
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink};
@@ -9,8 +9,8 @@ pub const DISCARD_MAX: usize = 16 << 20;
 /// Maximum time for reading and dropping them.
 pub const DISCARD_TIME: Duration = Duration::from_secs(1);
 
-/// Ends a connection after its last answer, and reads what the client still sends. If unread bytes were left, the system
-/// would report a broken connection to the client, which might then never read the answer.
+/// Ends a connection after its last response, and reads what the client still sends. If unread bytes were left, the system
+/// would report a broken connection to the client, which might then never read the response.
 pub async fn close(mut stream: TcpStream) {
     let rest = async {
         stream.shutdown().await?;

@@ -66,7 +66,8 @@ struct Names {
 
 impl Resolver {
     fn new(system: fn(&str) -> Addresses) -> Arc<Self> {
-        let [threads, slow_threads] = [THREADS, SLOW_THREADS].map(|count| Arc::new(Semaphore::new(count)));
+        let threads = Arc::new(Semaphore::new(THREADS));
+        let slow_threads = Arc::new(Semaphore::new(SLOW_THREADS));
         Arc::new(Self { system, names: Mutex::default(), threads, slow_threads })
     }
 
@@ -129,7 +130,9 @@ impl Names {
         if self.slow.len() >= SLOW_NAMES_MAX {
             self.slow.clear();
         }
-        self.slow.extend(is_slow.then_some(name));
+        if is_slow {
+            self.slow.insert(name);
+        }
     }
 }
 

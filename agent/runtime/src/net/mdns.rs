@@ -15,7 +15,7 @@ const SERVICE: &str = "_lictor._tcp";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest service name that the library allows.
 const SERVICE_NAME_MAX: u8 = 30;
-/// The property by which agents tell their datacenter.
+/// The property in which agents announce their datacenter.
 const DATACENTER: &str = "datacenter";
 
 /// Why multicast DNS finds no agent.
@@ -79,7 +79,7 @@ impl std::fmt::Debug for MdnsDiscovery {
 }
 
 impl MdnsDiscovery {
-    /// The gossip addresses of the other agents in this datacenter that answer. The server that begins a cluster finds
+    /// The gossip addresses of the other agents in this datacenter that answer. The server that bootstraps a cluster finds
     /// itself, as it has none to join.
     pub(crate) async fn discover(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, MdnsError> {
         let query = Query::read(entry)?;

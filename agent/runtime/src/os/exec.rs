@@ -29,7 +29,7 @@ impl OpenFiles {
     /// A command that starts a program with these limits and no input, and the pipe that reports whether it started.
     ///
     /// # Errors
-    /// When the system gives no pipe, or the path of lictor is unknown.
+    /// If the pipe cannot be created, or the path of lictor is unknown.
     pub fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, ExecErrorPipe)> {
         let (error_pipe, writer) = io::pipe()?;
         let mut command = Command::new(own_path()?);

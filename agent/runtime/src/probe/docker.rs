@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::sync::{Mutex, MutexGuard};
 
-/// Maximum size of an answer about a program in bytes.
+/// Maximum size of a response about a program in bytes.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 /// Length of the header before each part of an output: the stream, three zeros, and the length of the part.
 const HEADER: usize = 8;
@@ -139,7 +139,7 @@ impl Docker {
     }
 }
 
-/// The JSON of an answer, or the message of a refusal.
+/// The JSON of a response, or the message of a refusal.
 async fn read_json(response: Response) -> Result<Value, DockerError> {
     let status = response.status();
     let body = Limited::new(reqwest::Body::from(response), RESPONSE_SIZE_MAX).collect().await?.to_bytes();

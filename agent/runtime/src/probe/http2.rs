@@ -8,7 +8,7 @@ use lictor_local::checks::{Outcome, TlsOptions};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Maximum size of an answer about a service's health in bytes.
+/// Maximum size of a response about a service's health in bytes.
 const RESPONSE_SIZE_MAX: usize = 4096;
 
 /// The states of `HealthCheckResponse`, by number.

@@ -235,7 +235,7 @@ impl Execution<'_> {
                 let on_timeout = timed_out("HTTP2 ping failed", timeout);
                 within(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
             }
-            // It needs no socket of its own: `World` looks into the catalog.
+            // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
             Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
@@ -283,7 +283,7 @@ impl Execution<'_> {
     }
 }
 
-/// The outcome of a probe that failed before there was an answer, in Go's words. Only the innermost cause is shown.
+/// The outcome of a probe that failed before there was a response, in Go's words. Only the innermost cause is shown.
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
     if let Some(os_error) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
@@ -314,14 +314,14 @@ fn timed_out(what: &str, limit: Duration) -> Outcome {
     Outcome::Failed(format!("{what}: timed out after {}", format_duration(limit)))
 }
 
-/// The outcome of `ask`, or `late` when it takes too long.
+/// The outcome of `check`, or `on_timeout` when it takes too long.
 fn within(
     limit: Duration,
     on_timeout: Outcome,
     stopped: oneshot::Receiver<()>,
     check: impl Future<Output = Outcome>,
 ) -> impl Future<Output = Outcome> {
-    // Otherwise every run would allocate and copy room for the largest kind of probe, twice.
+    // Otherwise every run would allocate and copy the memory of the largest kind of probe, twice.
     let check = Box::pin(check);
     async move {
         tokio::select! {

@@ -26,23 +26,23 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// Maximum time for the agent's thread to take the settings.
+/// Maximum time for the state machine's thread to take the settings.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often files are compared under `auto_reload_config`.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sources of an agent's configuration.
 pub trait ConfigSource: Send {
-    /// Reads the configuration again, and says what of it is new.
+    /// Reads the configuration again, and reports which settings have changed.
     ///
     /// # Errors
-    /// When nothing of it can be used.
+    /// If none of it can be used.
     fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded>;
 
-    /// Adds settings that servers have given, a text in JSON.
+    /// Adds the settings from the servers, a text in JSON.
     ///
     /// # Errors
-    /// When they make no configuration with the others.
+    /// If the combined configuration is not valid.
     fn complete(&mut self, given: String) -> Result<Resolved, String>;
 
     /// The configuration with the address that the machine has now, before the start. `None` if a setting names the address.
@@ -85,7 +85,7 @@ pub(crate) enum ApplyError {
     Busy(&'static str),
 }
 
-/// The parts of a running agent that take new settings without the agent's thread.
+/// The parts of a running agent that take new settings without the state machine's thread.
 pub struct Reloadable {
     pub dispatcher: Arc<Dispatcher>,
     pub dns: Arc<ArcSwap<lictor_dns::Settings>>,
@@ -201,7 +201,7 @@ fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Sett
     Ok(settings)
 }
 
-/// What tells whether configuration files have changed: each with its time and size.
+/// Each configuration file with its time and size, from which a change is noticed.
 pub fn fingerprint(paths: &[PathBuf]) -> Vec<(PathBuf, Option<SystemTime>, u64)> {
     let within = |path: &PathBuf| match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),

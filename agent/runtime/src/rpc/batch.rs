@@ -109,7 +109,9 @@ impl Client {
             Ok(())
         };
         if let Err(failed) = self.exchange(to, Class::Short, &[(CALLS, &|| body.clone())], timeout, receive).await {
-            callers.into_iter().flatten().for_each(|caller| drop(caller.send(Err(failed.clone()))));
+            for caller in callers.into_iter().flatten() {
+                let _ = caller.send(Err(failed.clone()));
+            }
         }
     }
 }

@@ -41,11 +41,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-/// Maximum size of the answer to the first request on a connection, in bytes.
+/// Maximum size of the response to the first request on a connection, in bytes.
 const FIRST_RESPONSE_MAX: usize = 64 << 10;
 /// Maximum size of a server's reason to refuse a request, in bytes.
 const REASON_MAX: usize = 4096;
-/// Maximum time for servers to make a certificate or settings for an agent, which they may have to write down first.
+/// Maximum time for servers to make a certificate or settings for an agent, which may need a write to the log.
 const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time for a connection attempt; after it the server counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -182,13 +182,13 @@ impl Client {
         paths.serve(rpc::ECHO) && tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
     }
 
-    /// Asks for a certificate, which an agent may do before it has one.
+    /// Requests a certificate, which an agent may do before it has one.
     pub async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
         let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
         first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await
     }
 
-    /// Asks for the settings that an agent lacks.
+    /// Requests the settings that an agent lacks.
     pub async fn settings(&self, to: SocketAddr, message: &AskedSettings) -> Result<String, Failed> {
         self.settings_for(to, message, None).await
     }
@@ -239,7 +239,7 @@ impl Client {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_frame_size(u32::try_from(frame_max).ok())
-            // Many callers may give up at once; answers that still arrive for them are no fault of the server.
+            // Many callers may give up at once; responses that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
             .handshake(TokioIo::new(RevocableStream { stream, permit }))
@@ -249,7 +249,7 @@ impl Client {
         Ok(sender)
     }
 
-    /// Sends a request and waits for the answer, at most `timeout`. Of several paths, the first that the server has is used.
+    /// Sends a request and waits for the response, at most `timeout`. Of several paths, the first that the server has is used.
     async fn send(
         &self,
         to: SocketAddr,
@@ -280,7 +280,7 @@ impl Client {
                 state.servers().failed(to, clock::now());
             }
         };
-        // Held until the answer has arrived: its references count the calls on the connection.
+        // Held until the response has arrived: its references count the calls on the connection.
         let pooled = self.pool.get(to, class);
         // Boxed, since it is rare and large.
         let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
@@ -353,7 +353,9 @@ impl Client {
     }
 
     fn received_from(&self, server: SocketAddr) {
-        self.state.get().into_iter().for_each(|state| state.federation().received_from(server, clock::now()));
+        if let Some(state) = self.state.get() {
+            state.federation().received_from(server, clock::now());
+        }
     }
 
     /// A server sends nothing while it receives an upload, and the usual probes wait behind that.
@@ -388,16 +390,16 @@ impl Client {
         rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
-    /// Asks who has this token.
+    /// Resolves a token at a server.
     pub async fn identify(&self, to: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
         let response_body = self.send(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
         rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
-    /// Fetches a part of the catalog; `None` if it is the one that is known by this fingerprint.
+    /// Fetches a view of the catalog; `None` if it still has the fingerprint in the request.
     ///
     /// # Errors
-    /// [`Failed`]; also when the part does not decode.
+    /// [`Failed`]; also when the view does not decode.
     pub async fn part(&self, to: SocketAddr, message: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
         let AskedPart { scope, known, token: _, current } = message;
         let changed = || rpc::encode(&(scope, known.unwrap_or_default()));
@@ -430,7 +432,7 @@ pub(super) fn class_of(path: &str) -> Class {
     if wan::is_remote(path) { Class::Remote } else { Class::Short }
 }
 
-/// The answer to the first request on a connection.
+/// The response to the first request on a connection.
 async fn first_request(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
     let result = tokio::time::timeout(timeout, sender.send_request(request)).await;
     let Ok(Ok(response)) = result else { return Err(Failed::NotSent) };

@@ -67,7 +67,7 @@ impl Client {
     pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
         let key = (to, envelope.is_bulk());
         let mut envelopes = lock(&self.envelopes);
-        // A broken stream stays in the map during the pause before the next attempt: messages queued meanwhile are
+        // A broken stream stays in the map during the backoff before the next attempt: messages queued meanwhile are
         // lost.
         if let Some(stream) = envelopes.get_mut(&key).filter(|stream| stream.address == address) {
             stream.push(envelope);
@@ -101,7 +101,7 @@ impl Client {
             let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Reconnected });
             let _ = post(&mut sender, "/letters", queue.boxed_unsync()).await;
         }
-        // A pause before the next attempt, so that not every dropped message dials a dead address again.
+        // A backoff, so that not every dropped message dials a dead address again.
         tokio::time::sleep(Duration::from_millis(100)).await;
         {
             let mut envelopes = lock(&self.envelopes);
@@ -123,7 +123,7 @@ impl Client {
         store: Store,
     ) {
         let (chunks, queue) = mpsc::channel(CHUNKS_MAX);
-        // Encoding a large state takes long, so it runs neither on the agent's thread nor on the runtime's.
+        // Encoding a large state takes long, so it runs neither on the state machine's thread nor on the runtime's.
         let encoder = tokio::task::spawn_blocking(move || {
             for chunk in store.chunks() {
                 if chunks.blocking_send(BodyItem::Chunk(chunk.into())).is_err() {
@@ -151,7 +151,7 @@ impl Client {
     }
 }
 
-/// An item of a queue. Messages are encoded when they leave it, which saves work on the agent's thread and copies in
+/// An item of a queue. Messages are encoded when they leave it, which saves work on the state machine's thread and copies in
 /// the queue.
 pub(super) enum BodyItem {
     Envelope(Envelope),

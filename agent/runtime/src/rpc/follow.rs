@@ -14,15 +14,15 @@ use std::time::Duration;
 
 pub(super) const PATH: &str = "/follow";
 
-/// What an agent hears from the server that it follows.
+/// The client's end of `/follow`.
 pub struct Feed {
     stream: ClientEnd,
-    /// How long ago nothing was missing at the server.
+    /// How stale the server's data may be.
     pub behind: Duration,
 }
 
 impl Client {
-    /// Begins to follow a server with this token.
+    /// Subscribes at a server with this token.
     ///
     /// # Errors
     /// [`Failed`]; refused by servers of earlier releases.
@@ -44,7 +44,7 @@ impl Feed {
         }
     }
 
-    /// Has the server tell the next change of a part.
+    /// Requests the next change of a view.
     ///
     /// # Errors
     /// When the connection has ended.
@@ -61,7 +61,7 @@ impl Feed {
     }
 }
 
-/// Presents a [`Feed`] as a subscription, by matching its news to the requests that were sent.
+/// Presents a [`Feed`] as a subscription, by matching its messages to the requests that were sent.
 pub struct FeedAdapter {
     feed: Feed,
     /// The time of each open watch, and the fingerprint that it named.
@@ -78,7 +78,7 @@ impl From<Feed> for FeedAdapter {
 }
 
 impl FeedAdapter {
-    /// `None` for news that no open request waits for.
+    /// `None` for a message that no open request waits for.
     fn translate(&mut self, news: News, rows: &Store) -> Option<Update> {
         let (request, index, content) = match news {
             News::Heard { ms } => {

@@ -60,7 +60,7 @@ fn is_usable(pooled: &PooledConnection) -> bool {
 }
 
 impl ConnectionPool {
-    /// A connection to this server with room for one more call.
+    /// A connection to this server with capacity for one more call.
     pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
         let mut pool = lock(&self.0);
         let has_capacity = |pooled: &&PooledConnection| is_usable(pooled) && Arc::strong_count(pooled) <= CALLS_MAX;

@@ -12,8 +12,8 @@
 //! local.commits        how many batches that file must have
 //! acl-tokens.json      the agent's own tokens that were set over the API
 //! auto-config.json     settings from the servers
-//! parts                client agents: what is known of the services and nodes that were asked for
-//! serf/local.keyring   the keys of gossip, once they were changed
+//! parts                client agents: the client cache
+//! serf/local.keyring   the gossip keys, once they were changed
 //! ```
 
 use super::peers::Peers;
@@ -45,7 +45,7 @@ pub enum DataDirError {
          remove node_id from the configuration, or the file if the node is really another one now"
     )]
     OtherNodeId { path: PathBuf, kept: Uuid, given: Uuid },
-    /// The node id is missing, and the log cannot be asked for it.
+    /// The node id is missing, and the log cannot be read for it.
     #[error(transparent)]
     Log(#[from] OpenError),
 }
@@ -228,7 +228,7 @@ pub(super) fn create_database<T>(
 /// Randomness from the operating system.
 ///
 /// # Errors
-/// When the system gives none.
+/// If the system cannot provide it.
 pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| io::Error::other("getrandom failed"))?;

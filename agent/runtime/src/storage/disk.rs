@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::Duration;
 
-/// Pause between two attempts to write to a full disk.
+/// Time between two attempts to write to a full disk.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum number of further batches in one transaction.
 const BATCHES_MAX: usize = 256;
@@ -27,7 +27,7 @@ pub type Reopen = Box<dyn FnMut() -> Result<Box<dyn Storage>, String> + Send>;
 /// Starts the thread.
 ///
 /// # Errors
-/// When the system gives no thread.
+/// If the thread cannot be created.
 pub fn start(
     storage: Box<dyn Storage>,
     reopen: Reopen,

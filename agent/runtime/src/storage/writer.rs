@@ -80,7 +80,7 @@ impl LocalWriter {
     /// Starts the thread; without a directory nothing is stored.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// If the thread cannot be created.
     pub fn start(store: Option<LocalStore>, handle: Arc<Handle>) -> io::Result<Self> {
         let Some((dir, mut records)) = store else { return Ok(Self(None)) };
         let queue = Arc::new(Queue::default());

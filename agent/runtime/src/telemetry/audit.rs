@@ -30,7 +30,7 @@ pub(crate) struct AuditError {
 #[derive(Debug)]
 pub struct Audit(Vec<Mutex<LogFile>>);
 
-/// The line of one request. It is written when the value is dropped: also if the client has gone before the answer.
+/// The line of one request. It is written when the value is dropped: also if the client has gone before the response.
 #[derive(Serialize)]
 pub struct Line<'a> {
     #[serde(skip)]

@@ -1,4 +1,4 @@
-//! How often each client asks DNS: the first thing to know when an agent has much to do.
+//! Counts the DNS queries of each client, to show which ones load the agent.
 
 use lictor_base::sync::lock;
 use std::collections::HashMap;
@@ -7,17 +7,17 @@ use std::sync::{Mutex, MutexGuard};
 
 /// Maximum number of clients that are counted in one interval. Further ones are left out.
 const COUNTED_MAX: usize = 4096;
-/// Maximum number of clients that are shown.
+/// Maximum number of clients that are reported.
 const REPORTED_MAX: usize = 10;
 
-/// Questions by client.
+/// Queries by client.
 #[derive(Debug, Default)]
 pub struct Clients(Mutex<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
     current: HashMap<IpAddr, u64>,
-    /// The clients that asked most in the last complete interval.
+    /// The clients with the most queries in the last complete interval.
     busiest: Vec<(IpAddr, u64)>,
 }
 
@@ -26,7 +26,7 @@ impl Clients {
         lock(&self.0)
     }
 
-    /// Counts a question.
+    /// Counts a query.
     pub fn asked(&self, client: IpAddr) {
         let mut counts = self.counts();
         let full = counts.current.len() >= COUNTED_MAX;
@@ -46,7 +46,7 @@ impl Clients {
         counts.busiest = asked;
     }
 
-    /// The clients that asked most in the last complete interval, and how often.
+    /// The clients with the most queries in the last complete interval, and how often.
     pub fn busiest(&self) -> Vec<(IpAddr, u64)> {
         self.counts().busiest.clone()
     }

@@ -1,6 +1,6 @@
 //! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
 //!
-//! Every metric is named in `EVENTS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
+//! Every metric is named in `METRICS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
 
 use super::clients::Clients;
 use super::cluster;
@@ -25,7 +25,7 @@ use std::time::Duration;
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
-    /// A key was written or deleted by this server, the leader: ms until the answer. The next ones likewise.
+    /// A key was written or deleted by this server, the leader: ms until the response. The next ones likewise.
     KvApply,
     TxnApply,
     CatalogRegister,
@@ -35,9 +35,9 @@ pub enum Metric {
     SessionRenew,
     /// A prepared query was created, changed or deleted.
     PreparedApply,
-    /// Any proposal: ms from the proposal to its answer.
+    /// Any proposal: ms from the proposal to its response.
     CommitTime,
-    /// A quorum was asked for a read index: ms until the answer.
+    /// A quorum was asked for a read index: ms until the response.
     ConsistentRead,
     /// The leader wrote a transaction to its log store: ms. `StoreLogs` is the same on other servers.
     DispatchLog,
@@ -48,7 +48,7 @@ pub enum Metric {
     Compaction,
     /// A DNS message was answered: ms from its arrival.
     DomainQuery,
-    /// A DNS message was answered from a state in which something may be missing since 5 s or more.
+    /// A DNS message was answered from data that may be stale by 5 s or more.
     StaleDomainQuery,
     /// A proposal was made.
     RaftApply,
@@ -71,7 +71,7 @@ pub enum Metric {
     TcpAccept,
     /// The agent's thread took more than 5 ms for one turn.
     SlowTurn,
-    /// The hub evaluated or encoded an answer for a group of equal waiting reads, or answered one of them.
+    /// The hub evaluated or encoded a response for a group of equal waiting reads, or answered one of them.
     HubEvaluation,
     HubEncode,
     HubAnswer,
@@ -79,7 +79,7 @@ pub enum Metric {
     HubEarly,
     /// A call was over a limit of `limits`.
     RateLimited,
-    /// A call of the HTTP API that did not wait for a change was answered: ms.
+    /// An HTTP request that did not block was answered: ms.
     HttpAnswer,
     /// A service or check of this agent has changed: ms until the catalog, and with it DNS, had it.
     ToCatalog,
@@ -182,7 +182,7 @@ pub struct Meter {
     blocking: AtomicUsize,
     /// The number of open xDS streams.
     pub(crate) xds_streams: AtomicUsize,
-    /// Who asks DNS.
+    /// DNS queries by client.
     pub clients: Clients,
     intervals: Mutex<Intervals>,
     cluster: cluster::Gauges,
@@ -254,7 +254,7 @@ impl Meter {
         }
     }
 
-    /// Records an answered call of the HTTP API.
+    /// Records an HTTP request that was served.
     pub fn served(&self, route: &'static Route, span: Duration) {
         if let Some(position) = ROUTES.iter().position(|known| std::ptr::eq(known, route)) {
             self.recorders[position].add(1, ms(span));
@@ -428,7 +428,7 @@ impl Meter {
     }
 }
 
-/// The difference between two sets of counters. What is no counter keeps its present value.
+/// The difference between two sets of counters. Gauges keep their present value.
 const fn since(now: Counts, before: Counts) -> Counts {
     Counts {
         joined: now.joined - before.joined,

@@ -62,7 +62,7 @@ struct Queue {
 
 impl Queue {
     fn push(&mut self, line: &str) {
-        // After a loss nothing is queued until the client was told of it. So there is one gap, marked at its place.
+        // After a loss nothing is queued until it was reported to the client, so the report stands exactly at the gap.
         if self.lost > 0 || self.bytes + line.len() > QUEUE_MAX {
             self.lost += 1;
             return;

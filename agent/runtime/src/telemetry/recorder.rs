@@ -1,4 +1,4 @@
-//! Figures that many threads add to without a lock.
+//! Metrics that many threads add to without a lock.
 
 use lictor_base::metrics::{BOUNDS, Histogram, Sample};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -7,7 +7,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// The cluster's roots count only for the cluster's own identities. An imported root may have signed anything, and a
+/// The cluster's roots are trusted only for the cluster's own identities. An imported root may have signed anything, and a
 /// certificate without such an identity could pass for a server's.
 #[derive(Debug)]
 pub(super) struct ClusterTrust {

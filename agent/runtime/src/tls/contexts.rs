@@ -1,4 +1,4 @@
-//! What TLS is made of, and what is made of it for each kind of port.
+//! Builds rustls's acceptors and connectors from the settings and certificates.
 
 use super::cluster::ClusterTrust;
 use super::files::{OwnCertificate, PortFiles, TlsError, expires_soon};
@@ -20,7 +20,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
 
-/// What there is of TLS at the moment.
+/// The acceptors and connectors in use. A reload replaces them all at once.
 pub(super) struct TlsContexts {
     /// `None` without a certificate.
     pub(super) https: Option<TlsAcceptor>,
@@ -41,9 +41,9 @@ pub(super) struct TlsContexts {
 /// How far the other end of a connection is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerTrust {
-    /// What is said cannot be read on its way.
+    /// The connection is encrypted.
     pub is_secret: bool,
-    /// It may speak for agents.
+    /// It may send the requests of an agent.
     pub as_agent: bool,
     /// It may take part in consensus.
     pub as_server: bool,
@@ -58,7 +58,7 @@ impl TlsContexts {
         ServerName::try_from(labels.join(".")).ok()
     }
 
-    /// Who is at the other end of the server port, by the certificate that the handshake has verified.
+    /// The kind of peer at the other end of the server port, by the certificate that the handshake has verified.
     pub(super) fn peer(&self, certificate: Option<&CertificateDer<'_>>) -> Peer {
         if self.rpc_clients.is_none() {
             return Peer::Server;
@@ -81,7 +81,7 @@ pub(super) struct ServerConnectors {
     pub(super) with_certificate: TlsConnector,
     /// For enrolment: without a certificate, and always verified.
     pub(super) for_enrolment: TlsConnector,
-    /// Whether a server without TLS is left alone.
+    /// Whether a server without TLS is refused.
     pub(super) required: bool,
 }
 
@@ -109,7 +109,7 @@ impl TlsMaterial {
         Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), issued: None })
     }
 
-    /// The certificates that the agent shows.
+    /// The certificates that the agent presents.
     fn presented(&self) -> impl Iterator<Item = &OwnCertificate> {
         [&self.https, &self.rpc].into_iter().filter_map(|files| self.own(files))
     }
@@ -118,7 +118,7 @@ impl TlsMaterial {
         files.own.as_ref().or(self.issued.as_ref())
     }
 
-    /// The authorities that servers are verified by, and the certificate that they are shown.
+    /// The CAs that verify servers, and the certificate that is presented to them.
     pub(super) fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
         let own = self.own(&self.rpc).map(|own| Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))));
         (self.rpc.authorities.clone(), own)
@@ -146,7 +146,7 @@ impl TlsMaterial {
         expiring
     }
 
-    /// The end of the CA for agents, if it is near. During a rotation there are several, and the last one counts.
+    /// The expiry of the CA for agents, if it is near. During a rotation there are several CAs, and the latest expiry applies.
     pub(super) fn authority_expiry(&self, unix_s: u64) -> Option<TlsError> {
         let valid = self.rpc.authorities.iter().filter_map(|one| validity(one)).max_by_key(|(_, end)| *end)?;
         let at = rfc3339(valid.1.saturating_mul(1000));
@@ -168,7 +168,7 @@ impl TlsMaterial {
     pub(super) fn contexts(&self) -> Result<TlsContexts, TlsError> {
         let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
         let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
-        // An agent without a certificate is told so, or asks for one.
+        // An agent without a certificate completes the handshake, so that it can enrol or gets a clear refusal.
         let extended = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.roots), true)?;
         let rpc_clients = extended.map(|extended| -> ClientVerifier {
             let configured = Arc::new(ClientTrust { store: TrustStore::new(&self.rpc.authorities), optional: true });

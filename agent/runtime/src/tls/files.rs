@@ -43,7 +43,7 @@ pub enum TlsError {
     AuthorityExpired { at: String },
 }
 
-/// What one kind of port has.
+/// The CAs and the certificate of one kind of port.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PortFiles {
     pub(super) authorities: Vec<CertificateDer<'static>>,

@@ -50,10 +50,10 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The agent's certificates, and whose it trusts.
+/// The agent's certificates, and the CAs that it trusts.
 pub struct Tls {
     contexts: ArcSwap<TlsContexts>,
-    /// What they are made of.
+    /// The settings and certificates from which the contexts were built.
     material: Mutex<TlsMaterial>,
 }
 
@@ -88,7 +88,7 @@ impl Tls {
             tracing::warn!("TLS: {defect}");
         }
         self.change(|material| {
-            // These are in no file.
+            // These do not come from the files that were read.
             read.roots = std::mem::take(&mut material.roots);
             read.issued = material.issued.take();
             read.grpc = material.grpc.take();
@@ -105,7 +105,7 @@ impl Tls {
         self.change(|material| material.grpc = Some((port_config.clone(), found)))
     }
 
-    /// Also trusts agents that have a certificate of this authority, in place of the one given before.
+    /// Also trusts agents that have a certificate of this CA, in place of the one that was passed before.
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
@@ -120,7 +120,7 @@ impl Tls {
         })
     }
 
-    /// Shows this certificate where the configuration names none.
+    /// Presents this certificate, from the servers, where the configuration names none.
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
@@ -165,7 +165,7 @@ impl Tls {
         problems.map(condition).collect()
     }
 
-    /// The authorities that the agent trusts, and the certificate that it shows to servers.
+    /// The CAs that the agent trusts, and the certificate that it presents to servers.
     pub fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
         self.material().as_client()
     }
@@ -218,16 +218,16 @@ impl Tls {
         (!session.remaining().is_zero()).then_some((stream, session))
     }
 
-    /// Begins a connection of a client of DNS, with TLS if it does so.
+    /// Accepts a connection of a DNS client, with TLS if it starts a handshake.
     pub async fn admit_client(self: Arc<Self>, stream: TcpStream) -> Option<Box<dyn Stream>> {
-        // No question in plain text is as long as one that begins with this byte.
+        // No query in plain text is as long as one that begins with this byte.
         if begins_tls(&stream).await? {
             return Some(Box::new(self.accept(stream, HANDSHAKE_TIMEOUT).await?));
         }
         Some(Box::new(stream))
     }
 
-    /// Begins a connection of an agent, with TLS if it does so, and says how far it is trusted.
+    /// Accepts a connection of an agent, with TLS if it starts a handshake. Also returns how far the agent is trusted.
     pub async fn admit(&self, stream: TcpStream, limit: Duration) -> Option<(Box<dyn Stream>, PeerTrust)> {
         let (stream, session) = self.admit_session(stream, limit).await?;
         let peer = session.peer();

@@ -1,4 +1,4 @@
-//! Backups: saves the catalog as an archive, read from any server that may show it, and restores an archive step by
+//! Backups: saves the catalog as an archive, read from any server that may serve it, and restores an archive step by
 //! step through the log. Both work on every agent; only bytes and commands travel between them.
 
 use super::Dispatcher;
@@ -28,7 +28,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Maximum number of backups that an agent saves or restores at the same time.
 pub(super) const BACKUPS_MAX: usize = 4;
 
-/// An archive that begins to come, or why a server refuses it.
+/// The start of an archive, or the reason why the token is denied.
 type SaveResult = Result<(Saved, ChannelBody), String>;
 
 impl Dispatcher {
@@ -40,8 +40,7 @@ impl Dispatcher {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let until = clock::now() + CALL_TIMEOUT;
         let token = self.speakers.secret_for(token);
-        let result = match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until)).await
-        {
+        let result = match repeat(self, 0, Operation::Read, || self.try_to_save(consistency, &token, 0, until)).await {
             Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => self.save_as_survivor(&token).map(Some),
             result => result,
         };
@@ -105,7 +104,7 @@ impl Dispatcher {
     pub async fn save_forwarded(&self, request: AskedToSave, token: &str) -> Result<SaveResult, Unserved> {
         let AskedToSave { consistency, hops, budget_ms } = request;
         let permit = self.backup_permit().ok_or(Unserved::Busy)?;
-        match self.try_to_save((consistency, token), hops, deadline(self, budget_ms)).await {
+        match self.try_to_save(consistency, token, hops, deadline(self, budget_ms)).await {
             Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.seated(permit)))),
             Attempt::Unserved(why) => Err(why),
             Attempt::Lost => Err(Unserved::Unreachable),
@@ -118,7 +117,8 @@ impl Dispatcher {
 
     async fn try_to_save(
         &self,
-        (consistency, token): (Consistency, &str),
+        consistency: Consistency,
+        token: &str,
         hops: u8,
         deadline: Instant,
     ) -> Attempt<SaveResult> {
@@ -128,7 +128,7 @@ impl Dispatcher {
             Ok(Some(servers)) => servers,
             Ok(None) => {
                 return match trusted(self, view, consistency, deadline).await {
-                    // The agent that was called may know no tokens, or only what it was told of them a while ago.
+                    // The agent that was called may know no tokens, or only cached ones.
                     Ok(view) => {
                         Attempt::Done(authorize::may_save(self, &view, token).map(|()| saved(self, view, consistency)))
                     }

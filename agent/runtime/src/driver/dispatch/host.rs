@@ -244,7 +244,7 @@ impl Host for Dispatcher {
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
-        /// Where clients change what DNS shows.
+        /// Writes to these paths may change what DNS returns.
         const DNS_RELEVANT_PATHS: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
         let _in_flight = (!waiting).then(|| self.handle.in_flight.subscribe());
         let answered = match waiting {

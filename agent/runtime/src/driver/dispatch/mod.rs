@@ -53,7 +53,7 @@ const WATCHED_PATHS: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"]
 #[derive(Debug, Default)]
 pub struct Leaves(());
 
-/// Everything a call may need.
+/// Everything that a request may need.
 #[derive(Debug)]
 pub struct Dispatcher {
     pub handle: Arc<Handle>,
@@ -64,7 +64,7 @@ pub struct Dispatcher {
     pub leaves: Leaves,
     pub speakers: Speakers,
     pub(crate) state: Arc<State>,
-    /// Where tokens go that are set over the API; `None` if they last only as long as the process.
+    /// For tokens that are set over the API; `None` if they are not persisted.
     tokens: Option<Mutex<TokenFile>>,
     audit: Option<Audit>,
     pub(crate) quota: AnonymousQuota,
@@ -76,7 +76,7 @@ pub struct Dispatcher {
     recent: Recent,
     pub rates: RateLimiter,
     mdns: MdnsDiscovery,
-    /// The parts of the catalog that a client agent holds.
+    /// The client cache.
     pub followed: ClientCache,
     pub dependencies: Dependencies,
 }
@@ -131,7 +131,7 @@ impl Dispatcher {
         }
     }
 
-    /// Notes that a client depends on a service.
+    /// Records that a client depends on a service.
     pub fn depends(&self, client: IpAddr, service: &str) {
         if self.handle.facts.config.ui.dependencies {
             self.dependencies.ask(&self.handle.local.load(), client, service, clock::now());
@@ -168,7 +168,7 @@ impl Dispatcher {
         }
     }
 
-    /// Answers a request that does not become a call.
+    /// Responds to a request that is refused before it is routed.
     pub fn refuse(&self, method: Method, path: &str, from: Option<IpAddr>, reply: Reply) -> Reply {
         if let Some(audit) = &self.audit {
             audit.refused(method, path, from, reply.status);
@@ -176,7 +176,7 @@ impl Dispatcher {
         answer::finish(reply, &self.handle.facts)
     }
 
-    /// Answers a call that came in over HTTP, or from this agent itself.
+    /// Serves a request from an HTTP listener, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
         let begun = clock::now();
         let (reply, route) = dispatch::serve(self, &call).await;
@@ -186,10 +186,10 @@ impl Dispatcher {
         answer::finish(reply, &self.handle.facts)
     }
 
-    /// Counts an answered call. Changes of what the agent owns are logged at debug level.
+    /// Records a request that was served. Changes of local registrations are logged at debug level.
     fn served(&self, route: &'static Route, call: &Call, reply: &Reply, took: Duration) {
         self.handle.meter.served(route, took);
-        // A client that waits for what changes in a service depends on it; one that looks once may only be curious.
+        // Only a blocking query shows a dependency on a service: a single read may come from an operator.
         let found = reply.status == 200 && reply.body.len() > b"[]\n".len();
         if let Some(client) = call.source.filter(|_| found && call.params.has("index"))
             && let Some(service) = WATCHED_PATHS.iter().find_map(|path| call.path.strip_prefix(path))
@@ -213,7 +213,7 @@ impl Dispatcher {
         }
     }
 
-    /// Has the process read its configuration again. The answer is lost only when the agent stops.
+    /// Has the process read its configuration again. The response is lost only when the agent stops.
     async fn reload(&self, report: bool) -> Answer {
         let (sender, reloaded) = oneshot::channel();
         match self.reloads.send(sender).await {
@@ -241,7 +241,7 @@ impl Dispatcher {
         authorize::submit(self, command, by, || {}).await
     }
 
-    /// Gives the agent another token of its own. One that it writes to the catalog with counts at once.
+    /// Replaces one of the agent's own tokens. If anti-entropy uses it, writes that were denied are retried at once.
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
             // A small file, which rarely changes.
@@ -258,7 +258,7 @@ impl Dispatcher {
         }
     }
 
-    /// Takes the tokens of a configuration that was read again; those that are kept count more.
+    /// Applies the tokens of a reloaded configuration. Persisted tokens take precedence.
     pub async fn configure_tokens(&self, new: AgentTokens, deadline: Instant) {
         let old = self.speakers.tokens();
         self.speakers.configure(new);
@@ -273,7 +273,7 @@ impl Dispatcher {
         }
     }
 
-    /// Where this agent's node is, from which distances are measured: few parts of the catalog have its row.
+    /// This node's network coordinate, which most cached views lack.
     pub fn place(&self) -> Option<NodeCoordinate> {
         lookup::own_coordinate(self)
     }

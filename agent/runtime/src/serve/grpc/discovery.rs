@@ -31,7 +31,7 @@ const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
 
 #[derive(PartialEq)]
-struct Permissions {
+struct StreamPermissions {
     may: May,
     /// Whether they are the token's own, and not a substitute during an outage.
     are_known: bool,
@@ -48,7 +48,7 @@ pub(super) struct DiscoveryStream {
     settings: Arc<Settings>,
     token: Secret,
     /// `None` before the first request.
-    permissions: Option<Permissions>,
+    permissions: Option<StreamPermissions>,
     body: Incoming,
     session: Session,
     updates: SelectAll<Updates>,
@@ -106,7 +106,7 @@ impl DiscoveryStream {
             if self.token.reveal().is_empty() {
                 self.token = token.clone();
             }
-            self.permissions = Some(Permissions::of(&self.watches, &self.token).await?);
+            self.permissions = Some(StreamPermissions::of(&self.watches, &self.token).await?);
         }
         if has_new_names { self.follow() } else { Ok(()) }
     }
@@ -115,7 +115,7 @@ impl DiscoveryStream {
         if self.permissions.is_none() {
             return Err(Status::new(Code::DeadlineExceeded, "no request has arrived"));
         }
-        let permissions = Permissions::of(&self.watches, &self.token).await?;
+        let permissions = StreamPermissions::of(&self.watches, &self.token).await?;
         self.report(&permissions.may);
         let settings = self.live_settings.load_full();
         if self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings) {
@@ -134,7 +134,7 @@ impl DiscoveryStream {
 
     /// Subscribes anew. The old subscriptions end afterwards, so that the watches which are still needed go on.
     fn follow(&mut self) -> Result<(), Status> {
-        let Some(Permissions { may, are_known }) = &self.permissions else { return Ok(()) };
+        let Some(StreamPermissions { may, are_known }) = &self.permissions else { return Ok(()) };
         let mut updates = SelectAll::new();
         self.permits.clear();
         for name in self.session.names().map(str::to_owned).collect::<Vec<_>>() {
@@ -210,7 +210,7 @@ impl Drop for DiscoveryStream {
     }
 }
 
-impl Permissions {
+impl StreamPermissions {
     async fn of(watches: &Watches, token: &Secret) -> Result<Self, Status> {
         let dispatcher = &*watches.dispatcher;
         let secret = dispatcher.speakers.secret_for(token.reveal());

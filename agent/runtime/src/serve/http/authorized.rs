@@ -1,4 +1,4 @@
-//! Streams that end when their client may no longer have them.
+//! Streamed responses that end when the client's token loses the permission.
 
 use crate::driver::dispatch::Dispatcher;
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// How often a stream asks whether its client may still have it.
+/// How often the request is authorized again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// See the module documentation.
+/// A body that ends once its request is no longer authorized.
 pub struct AuthorizedBody<B> {
     body: B,
     refused: Pin<Box<dyn Future<Output = ()> + Send>>,

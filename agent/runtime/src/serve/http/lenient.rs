@@ -76,7 +76,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientUrls<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUrls<S> {
-    /// After an answer comes the next request. Only a refusal can be sent while a part of a request's body is still to
+    /// After a response comes the next request. Only a refusal can be sent while a part of a request's body is still to
     /// come.
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.line |= bytes.starts_with(b"HTTP/1.1 2") || bytes.starts_with(b"HTTP/1.1 404");

@@ -95,7 +95,7 @@ pub fn about(config: &Resolved) -> String {
     format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)
 }
 
-/// Answers a request for the page; `None` if it is for something else. `known`: the version that the browser has.
+/// Responds to a request for the web UI; `None` if it is for something else. `known`: the version that the browser has.
 pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, known: &str) -> Option<Reply> {
     let reads = matches!(method, Method::Get | Method::Head);
     if !config.enabled || !reads {

@@ -51,7 +51,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a request's head in bytes.
 const HEAD_MAX: usize = 64 << 10;
 
-/// The answer to a request without TLS where there must be TLS; clients look for the words.
+/// The response to a request without TLS where there must be TLS; clients match this text.
 const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 48\r\n\r\n\
                              Client sent an HTTP request to an HTTPS server.\n";
 
@@ -85,7 +85,7 @@ pub async fn serve_tcp(
                         connection(stream, settings, Some(peer.ip()), dispatcher).await;
                     }
                 }
-                // On the heap, so that connections without TLS do not reserve room for it.
+                // On the heap, so that connections without TLS do not reserve memory for it.
                 Some(tls) => Box::pin(serve_https(stream, &tls, peer.ip(), dispatcher)).await,
             }
             drop(permit);
@@ -114,7 +114,7 @@ fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
     }));
 }
 
-/// Serves a connection over HTTPS, or says that it must be that.
+/// Serves a connection over HTTPS, and refuses plain HTTP.
 async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<Dispatcher>) {
     let limit = dispatcher.handle.facts.config.limits.https_handshake;
     match tokio::time::timeout(limit, begins_tls(&stream)).await {
@@ -166,7 +166,7 @@ async fn detect_version(stream: &TcpStream) -> Option<&'static Settings> {
 
 fn settings() -> Settings {
     let mut builder = auto::Builder::new(task::Executor);
-    // hyper's `pipeline_flush` stays off: it delays an answer while unread bytes follow, and so loses every refusal of
+    // hyper's `pipeline_flush` stays off: it delays a response while unread bytes follow, and so loses every refusal of
     // a request that is broken in its middle.
     builder
         .http1()
@@ -280,7 +280,7 @@ async fn receive(
 }
 
 /// Opens the streamed body of a source, or returns a whole reply. Large futures are boxed: otherwise each of thousands
-/// of waiting connections would reserve room for them.
+/// of waiting connections would reserve memory for them.
 async fn open(
     source: Source,
     streamed: Option<Incoming>,
@@ -350,7 +350,7 @@ async fn read(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply>
     }
 }
 
-/// Reads on for a moment after a refusal: most clients read the answer only after they have sent everything, and would
+/// Reads on for a moment after a refusal: most clients read the response only after they have sent everything, and would
 /// otherwise see a broken connection.
 async fn discard(mut body: Incoming) {
     let drain = async {
@@ -385,8 +385,13 @@ fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
     let host = head.uri.authority().map_or_else(|| text(header::HOST), |authority| authority.as_str().into());
     let origins = &dispatcher.handle.facts.config.http_config.origins;
     let writes = !matches!(Method::parse(head.method.as_str()), Method::Get | Method::Head | Method::Options);
-    let refused = writes.then(|| origins.refuse(&origin, &host)).flatten();
-    refused.or_else(|| verifies.then(|| origins.refuse_host(&origin, &host)).flatten()).map(|why| Reply::text(403, why))
+    if writes && let Some(reason) = origins.refuse(&origin, &host) {
+        return Some(Reply::text(403, reason));
+    }
+    if verifies && let Some(reason) = origins.refuse_host(&origin, &host) {
+        return Some(Reply::text(403, reason));
+    }
+    None
 }
 
 /// Everything but the body; `None` when the query string cannot be parsed.

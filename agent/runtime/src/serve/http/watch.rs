@@ -1,7 +1,7 @@
 //! Streams of changes (`/v1/watch`): for each watch a task that repeats a blocking read, as any client would, and one
-//! body that turns the answers into events when its client is ready for them.
+//! body that turns the responses into events when its client is ready for them.
 //!
-//! The queue for a slow client is short. A task that finds it full drops its answer, waits for room and reads again, so
+//! The queue for a slow client is short. A task that finds it full drops its response, waits for space and reads again, so
 //! that the client gets the newest state. When a body is dropped, its feed is kept for a while, for the client to
 //! resume. `http/watch/feed.rs` decides which events a client gets.
 
@@ -24,21 +24,21 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
-/// Maximum number of queued answers for one stream.
+/// Maximum number of queued responses for one stream.
 const QUEUE_MAX: usize = 8;
-/// Time between two looks at a watch that cannot be waited for.
+/// Time between two reads of a watch that supports no blocking query.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The rest after an answer about the whole catalog: short enough for a change to be shown within a second.
+/// Time between two reads of the whole catalog: short enough for a change to arrive within a second.
 const BROAD_INTERVAL: Duration = Duration::from_millis(500);
-/// Size of an answer for which a stream rests once more, and the maximum number of rests. A large answer takes much work to
+/// Size of a response that adds one more interval, and the maximum number of intervals. A large response takes much work to
 /// write and to compare.
 const BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVALS_MAX: usize = 20;
-/// How long a leader may take to say how the servers are.
+/// How long a leader may take to report the servers' health.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without events after which a comment is sent.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// First pause after a failed read.
+/// First backoff after a failed read.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const RETRY: Backoff = Backoff::new(BACKOFF_MIN, Duration::from_secs(30));
 
@@ -69,19 +69,19 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
     Ok(EventStream { slot, streams: Arc::clone(&dispatcher.streams), updates, heartbeat, _tasks: tasks })
 }
 
-/// Waits for the next multiple of a span on the agent's clock: streams that rest all look again at the same moment, and share the
-/// answer.
+/// Waits for the next multiple of `span` on the agent's clock, so that all streams read at the same moment and share the
+/// response.
 async fn wait_for_tick(span: Duration) {
     tokio::time::sleep(clock::now().until_tick(span)).await;
 }
 
-/// Looks at a watch that cannot be waited for, as long as its stream is open.
+/// Polls a watch that supports no blocking query, as long as its stream is open.
 async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
     let fresh = watch.fresh();
     let mut last = None;
     loop {
         let Ok(permit) = stream.reserve().await else { return };
-        // A leader that does not answer must not hold up what the others know.
+        // If the leader does not respond, a stale read is better than none.
         let reply = match tokio::time::timeout(LEADER_TIMEOUT, dispatcher.serve(fresh.clone())).await {
             Ok(reply) if reply.status == 200 => reply,
             _ => dispatcher.serve(watch.read.clone()).await,
@@ -100,7 +100,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
 
 /// Reads a watch as long as its stream is open.
 async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
-    // What all servers must know at once is told by the leader, while there is one: another may lag.
+    // Changes of the whole catalog are read from the leader while there is one, since a follower may lag.
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
     let mut backoff = RETRY;
     let secret = || dispatcher.speakers.secret_for(watch.read.secret());
@@ -120,7 +120,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
             }
         };
         backoff = RETRY;
-        // Until the client reads too slowly, a read fails, or the agent speaks for it with another token, which may see other rows.
+        // Until the client reads too slowly, a read fails, or the agent's default token changes, which may see other rows.
         while secret() == first_secret {
             let Ok((new_index, reply)) = read(&dispatcher, &next, Some(index)).await else {
                 tokio::time::sleep(BACKOFF_MIN).await;
@@ -137,7 +137,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
     }
 }
 
-/// Reads once. Returns the answer with the index to wait on next, or an error text for the client.
+/// Reads once. Returns the response with the index to wait on next, or an error text for the client.
 async fn read(dispatcher: &Dispatcher, call: &Call, index: Option<u64>) -> Result<(u64, Reply), String> {
     let mut call = call.clone();
     call.params.push("index", index.unwrap_or_default().to_string());

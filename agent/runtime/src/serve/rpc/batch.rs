@@ -81,7 +81,7 @@ async fn ready(
     Some(Bytes::from_owner(Responses { frames, _permits: permits.split(open - calls.len()) }))
 }
 
-/// Keeps the room of its calls until it is sent, so that a client that does not read cannot pile up responses.
+/// Holds the permits of its calls until it is sent, so that a client that does not read cannot pile up responses.
 struct Responses {
     frames: Vec<u8>,
     _permits: Option<OwnedSemaphorePermit>,

@@ -14,7 +14,7 @@ use lictor_api::rpc::{self, AskedToFollow, BEAT, News};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Tells an agent what changes, for as long as it listens.
+/// Streams changes to an agent until it disconnects.
 pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<ChannelBody, BodyError> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     task::spawn(send_changes(stream, Arc::from(token), Arc::clone(dispatcher)));
@@ -48,7 +48,7 @@ async fn send_changes(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<
     }
 }
 
-/// How long ago nothing was missing here.
+/// Reports how stale this server's data may be.
 fn heartbeat(dispatcher: &Dispatcher) -> Bytes {
     let view = dispatcher.view();
     let ms = if view.caught_up { view.age(dispatcher.now()).as_millis() } else { u128::MAX };

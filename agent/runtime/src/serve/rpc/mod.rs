@@ -79,7 +79,7 @@ pub(super) struct Connection {
     session: Session,
     /// What is left of [`BYTES_MAX`].
     bytes: Arc<Semaphore>,
-    /// Room for calls in batches.
+    /// Limits the calls in batches, which the limit of HTTP/2 streams does not cover.
     pub(super) batched: Arc<Semaphore>,
     /// Held until the greeting shows whether the caller is of another datacenter.
     socket: ArcSwapOption<Socket>,
@@ -183,11 +183,11 @@ impl Connection {
         }
     }
 
-    /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: there is no room for it.
+    /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: the limit is reached.
     async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BodyError> {
         let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
         let length = declared.unwrap_or(max).min(max);
-        // Servers forward what they have counted, and callers without a certificate must not take the agents' room.
+        // Servers forward what they have counted, and callers without a certificate must not use up the agents' share.
         let is_counted = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
         let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
@@ -260,7 +260,9 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             reply(StatusCode::OK, Paths::of_this_release())
         }
         Endpoint::RemoteHello => {
-            connection.socket.swap(None).iter().for_each(|socket| pacing::limit_unsent(socket));
+            if let Some(socket) = connection.socket.swap(None) {
+                pacing::limit_unsent(&socket);
+            }
             let greeting: Greeting = connection.message(body, MESSAGE_MAX).await?;
             let is_server = connection.session.is_server_of(&greeting.from.datacenter);
             let greeted = caller.greet_remote(&dispatcher.handle.facts.config.datacenter, greeting, is_server);
@@ -271,7 +273,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             let (request, token, datacenter): (AskedToSave, String, String) =
                 connection.message(body, MESSAGE_MAX).await?;
             match Box::pin(dispatcher.save_remote(&datacenter, request.consistency, &token)).await {
-                Ok(backup) => archive(backup),
+                Ok((saved, archive)) => backup_response(saved, archive),
                 Err(failure) => refuse_backup(failure.body, failure.status == 403),
             }
         }
@@ -316,7 +318,7 @@ fn refusal(why: &PortError) -> PortResponse {
     reply(status, why.to_string())
 }
 
-/// What an agent gets that is new, or why not.
+/// The certificate or the settings for a new agent, or the reason for a refusal.
 fn enrolment_response<T: Into<Bytes>>(result: Result<T, NotEnrolled>) -> PortResponse {
     match result {
         Ok(body) => reply(StatusCode::OK, body),
@@ -352,7 +354,7 @@ fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
     frame(&rpc::encode(&head))
 }
 
-fn archive((saved, archive): (Saved, ChannelBody)) -> PortResponse {
+fn backup_response(saved: Saved, archive: ChannelBody) -> PortResponse {
     streamed(archive.after(backup_head(Ok(saved))))
 }
 
@@ -360,7 +362,7 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Po
     let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
     let (request, token) = port::with_token(&body, token)?;
     Ok(match connection.dispatcher.save_forwarded(request, &token).await {
-        Ok(Ok(backup)) => archive(backup),
+        Ok(Ok((saved, archive))) => backup_response(saved, archive),
         Ok(Err(denial)) => refuse_backup(denial.into(), true),
         Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
     })
