@@ -37,7 +37,7 @@ const REMEMBERED_ATTEMPTS: u32 = 8;
 
 /// A gossip pool to stay in.
 trait Pool: Sync {
-    /// Of its log lines.
+    /// The prefix of its log lines.
     const PREFIX: &str;
 
     fn needs_attempt(&self) -> bool;
@@ -135,7 +135,9 @@ struct Lan<'a, H, F> {
 
 impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
     fn report_ready(&mut self) {
-        self.ready.take().into_iter().for_each(|ready| ready());
+        if let Some(ready) = self.ready.take() {
+            ready();
+        }
     }
 
     /// A client agent needs one server, and a server all voters.
@@ -175,18 +177,17 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         2 * self.missing().len() < self.remembered.len()
     }
 
-    /// Where a client agent has last had servers.
+    /// The addresses of the servers that a client agent knew last.
     fn last_servers(&self) -> Vec<SocketAddr> {
         self.host.state().map(|state| state.servers().history().server_addresses().collect()).unwrap_or_default()
     }
 
-    /// Finds servers that were rebuilt and restored, however this agent had joined.
-    async fn try_last_servers(&self) {
-        let servers = self.last_servers();
-        if !servers.is_empty()
-            && let Err(problem) = request(self.host, Act::Rejoin(servers)).await
+    /// Joins through addresses known from earlier. A failure is only logged, with `description` naming them.
+    async fn rejoin(&self, addresses: Vec<SocketAddr>, description: &str) {
+        if !addresses.is_empty()
+            && let Err(problem) = request(self.host, Act::Rejoin(addresses)).await
         {
-            tracing::debug!(target: LOG, "the last servers were not joined: {problem}");
+            tracing::debug!(target: LOG, "{description} were not joined: {problem}");
         }
     }
 
@@ -196,11 +197,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
             let mut missing = self.missing();
             let are_few = missing.len() <= REMEMBERED_FEW;
             missing.truncate(if are_few { REMEMBERED_FEW } else { sample });
-            if !missing.is_empty()
-                && let Err(problem) = request(self.host, Act::Rejoin(missing)).await
-            {
-                tracing::debug!(target: LOG, "remembered members were not joined: {problem}");
-            }
+            self.rejoin(missing, "remembered members").await;
             if are_few || self.knows_most() {
                 return;
             }
@@ -225,6 +222,7 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     async fn attempt(&mut self) -> Result<(), String> {
         let host = self.host;
         let had_servers = !self.lacks_servers();
+        // `configured` completes when the attempt with the configured addresses ends and drops the signal.
         let mut running = Signal::default();
         let configured = running.listener();
         let first = async {
@@ -239,7 +237,8 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
                 self.try_remembered().await;
             }
             if self.lacks_servers() {
-                self.try_last_servers().await;
+                // Finds servers that were rebuilt and restored, however this agent had joined.
+                self.rejoin(self.last_servers(), "the last servers").await;
             }
         })
         .await;
