@@ -35,7 +35,7 @@ pub(super) struct Usage {
 #[derive(Debug)]
 pub(super) struct Table<K, V> {
     map: HashMap<K, V>,
-    /// Of the existing names, and of the missing ones.
+    /// Indexed by [`Entry::is_missing`].
     usage: [Usage; 2],
 }
 
@@ -78,6 +78,8 @@ impl<K: Clone + Eq + Hash, V: Entry> Table<K, V> {
         self.map.iter_mut()
     }
 
+    /// Entries to evict, as tuples that sort in the order of eviction: whether it has content, its last use, and its
+    /// key.
     fn candidates(&self, missing: bool, wrap: fn(K) -> Key) -> impl Iterator<Item = (bool, Instant, Key)> {
         let entries = self.map.iter().filter(move |(_, value)| value.is_missing() == missing);
         entries.map(move |(key, value)| (value.bytes() > 0, value.used(), wrap(key.clone())))
@@ -114,8 +116,12 @@ impl Entries {
             let larger = if 2 * of(self.responses.usage) > total(self) { &mut responses } else { &mut views };
             match larger.pop() {
                 Some((.., Key::View(scope))) => self.evict(&scope),
-                Some((.., Key::Remote(key))) => drop(self.remote.remove(&key)),
-                Some((.., Key::Response(key))) => drop(self.responses.remove(&key)),
+                Some((.., Key::Remote(key))) => {
+                    self.remote.remove(&key);
+                }
+                Some((.., Key::Response(key))) => {
+                    self.responses.remove(&key);
+                }
                 None => return,
             }
         }

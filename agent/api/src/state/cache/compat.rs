@@ -28,10 +28,8 @@ impl Entries {
         let fingerprint = store.fingerprint().unwrap_or_default();
         let content = Content::Rows { scope: scope.clone(), whole: true, fingerprint };
         let update = Update::without_history(self.next_request(now), Some(store.index()), Duration::ZERO, content);
-        if self
-            .admit_unconfirmed(update, Arc::unwrap_or_clone(store), now)
-            .is_some_and(|held| row_count(&held.store) > 0)
-        {
+        let cached = self.admit_unconfirmed(update, Arc::unwrap_or_clone(store), now);
+        if cached.is_some_and(|cached| row_count(&cached.store) > 0) {
             self.want(scope, now);
         }
     }

@@ -23,9 +23,10 @@ pub(crate) enum Fetch {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     running: HashMap<Fetch, Signal>,
-    /// When the fetches that were charged will be paid for. A flood of one kind of name delays no other kind.
+    /// A leaky bucket for each kind of name (whether it is remote, and its kind of scope): the time at which it will be
+    /// empty. A flood of one kind delays no other.
     paid_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
-    /// The last names whose fetch got no response. Random ones are rarely repeated.
+    /// The latest scopes whose fetch got no response. A scope that is requested again is unlikely to be a random name.
     lost: VecDeque<Scope>,
     /// The folded names of all services, and when they were requested. `None` inside: the request failed.
     pub(crate) service_names: Option<(Instant, Option<HashSet<String>>)>,
@@ -36,13 +37,14 @@ impl Fetches {
     pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
         let paid_at = self.paid_at(fetch);
         let delay = paid_at.since(now).saturating_sub(MISS_INTERVAL * MISS_BURST);
-        (delay <= max).then(|| {
-            *paid_at = (*paid_at).max(now) + MISS_INTERVAL;
-            delay
-        })
+        if delay > max {
+            return None;
+        }
+        *paid_at = (*paid_at).max(now) + MISS_INTERVAL;
+        Some(delay)
     }
 
-    /// The name did exist.
+    /// Takes back the charge for a name that turned out to exist.
     pub(crate) fn refund(&mut self, fetch: &Fetch) {
         let paid_at = self.paid_at(fetch);
         *paid_at = *paid_at - MISS_INTERVAL;
@@ -81,7 +83,7 @@ impl Drop for FetchGuard<'_> {
 }
 
 impl ClientCache {
-    /// The error completes when the fetch that is running already has ended.
+    /// Marks a fetch as running. If it already is, `Err` holds a listener for its end.
     pub(crate) fn begin(&self, fetch: Fetch) -> Result<FetchGuard<'_>, Listener> {
         let running = &mut self.lock().fetches.running;
         if let Some(signal) = running.get_mut(&fetch) {

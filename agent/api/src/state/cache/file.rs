@@ -1,9 +1,10 @@
-//! The file in which the client cache outlives the agent: magic, format number, CRC-32C of the rest, then the content.
+//! The file that persists the client cache across restarts: magic, format number, CRC-32C of the rest, then the
+//! content.
 
 use super::budget::Entry;
 use super::history::{Confirmation, Position};
 use super::remote::{RemoteKey, RemoteRows, RemoteView};
-use super::{CachedView, Entries};
+use super::{CachedView, Entries, Subscription};
 use crate::acl::digest;
 use crate::rpc::views::History;
 use crate::rpc::{self, Malformed};
@@ -97,7 +98,7 @@ impl Entries {
         let mut floor = self.floor;
         let mut views = Vec::new();
         for (scope, view) in self.views.iter() {
-            let Some(held) = view.held(now).filter(|_| view.wanted) else {
+            let Some(held) = view.held(now).filter(|_| view.is_subscribed()) else {
                 floor = floor.max(view.index);
                 continue;
             };
@@ -155,7 +156,14 @@ impl Entries {
             self.position.confirmed = self.position.confirmed.max(confirmed);
             let last_change = store.last_change();
             let rows = store.fingerprint().map(|fingerprint| (store, fingerprint));
-            let view = CachedView { rows, last_change, index, confirmed, wanted: true, ..self.detach(&scope, now) };
+            let view = CachedView {
+                rows,
+                last_change,
+                index,
+                confirmed,
+                subscription: Subscription::Inactive,
+                ..self.detach(&scope, now)
+            };
             // Without a history, an equal fingerprint may be that of another cluster's rows.
             self.attach(scope, CachedView { needs_whole: header.history.is_none(), ..view });
         }

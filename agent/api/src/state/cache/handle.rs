@@ -24,7 +24,7 @@ struct Shared {
     heartbeat_reader: AtomicWaker,
 }
 
-/// What a subscription has learned of this agent's node.
+/// This node's registration, as a heartbeat of the subscription has reported it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) server: SocketAddr,
@@ -53,7 +53,7 @@ impl ClientCache {
         self.0.heartbeat_reader.wake();
     }
 
-    /// Only one task may wait for it.
+    /// Waits for the next heartbeat. Only one task may do so.
     pub(crate) async fn next_heartbeat(&self) -> Heartbeat {
         std::future::poll_fn(|context| {
             self.0.heartbeat_reader.register(context.waker());

@@ -10,7 +10,8 @@ use std::time::Duration;
 /// A lower index that a leader confirms this long after a higher one was seen means that the servers' disks were rolled
 /// back. It exceeds the time for which a follower can take a deposed leader for the current one.
 const ROLLBACK_AFTER: Duration = Duration::from_secs(30);
-/// How long new servers may not know the token before the old rows are dropped. The agent may have been moved.
+/// How long a rebuilt cluster may reject the token before the old rows are dropped. Its backup may not be restored yet,
+/// but the agent may also have been moved for good.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// When a leader last confirmed a state, in ns on this process's clock. Signed, as it may precede the machine's start.
@@ -71,7 +72,8 @@ impl Position {
         self.history.zip(stamp.history).is_some_and(|(ours, theirs)| ours.cluster == theirs.cluster)
     }
 
-    /// Whether a response is from a new cluster that has had no restore, and that has not lasted too long.
+    /// Whether a response is from a rebuilt cluster that has had no restore yet, within [`RESTORE_TIMEOUT`] of the
+    /// first one.
     pub(super) fn awaits_restore(&mut self, stamp: &Stamp, now: Instant) -> bool {
         let is_rebuilt = |(ours, theirs): (History, History)| {
             Lineage::of(ours.cluster) != Lineage::of(theirs.cluster) && theirs.restore.is_none()

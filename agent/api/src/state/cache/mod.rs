@@ -40,7 +40,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use view::{CachedView, Replacement, Watch};
+use view::{CachedView, Replacement, Subscription, Watch};
 
 /// How often a view that is sorted by distance is sent again, since its version does not cover coordinates.
 const COORDINATES_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 const IDLE: Duration = Duration::from_secs(3600);
 /// How long a subscription may take to deliver this agent's own write.
 const OWN_WRITE_DELAY: Duration = Duration::from_secs(1);
-/// How old a state may be before clients are told, as in Consul.
+/// The age from which answers count as stale, as in Consul.
 pub const STALE: Duration = Duration::from_secs(5);
 
 /// The rows of a view, and the time since a leader last confirmed them.
@@ -64,7 +64,7 @@ pub struct CachedRows {
     pub version: u64,
 }
 
-/// See the module documentation.
+/// The contents of the client cache.
 #[derive(Debug, Default)]
 pub struct Entries {
     views: Table<Scope, CachedView>,
@@ -77,20 +77,21 @@ pub struct Entries {
     sorts_by_distance: bool,
     /// The number of evicted views that the server still watches.
     abandoned_watches: usize,
-    /// The number of wanted views.
+    /// The number of subscribed views.
     wanted: usize,
     /// Views that may need a watch.
     unwatched: BTreeSet<Scope>,
-    /// Whether all of them do, because a new subscription has started.
+    /// Whether all subscribed views need a watch, because a new subscription has started.
     resubscribe: bool,
     /// Whether no server is reachable, so that a fetch would only wait for its timeout.
     offline: bool,
     position: Position,
-    /// The highest index of a view that was dropped. A new view starts there, as it may be one of those.
+    /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
     floor: Index,
     /// The secret of the token that all views are filtered for.
     token: String,
     token_expires_ms: Option<u64>,
+    /// When this agent last wrote to the catalog.
     own_write: Option<Instant>,
     last_request: u64,
     /// The server that is subscribed to.
@@ -115,14 +116,15 @@ impl Entries {
     /// A view that can be served without a fetch.
     pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let own_write = self.recent_write(now);
-        let view = self.views.get_mut(scope).filter(|view| view.live || (self.offline && view.wanted))?;
+        let view = self.views.get_mut(scope).filter(|view| view.is_live() || (self.offline && view.is_subscribed()))?;
         view.used = now;
+        // After a write by this agent, only a view confirmed since then may be served.
         view.held(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
     }
 
     /// A view as it was last known, for when no server responds.
     pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
-        let view = self.views.get_mut(scope).filter(|view| view.wanted)?;
+        let view = self.views.get_mut(scope).filter(|view| view.is_subscribed())?;
         view.used = now;
         view.held(now)
     }
@@ -137,7 +139,7 @@ impl Entries {
         self.views.get(scope).is_some_and(|view| view.has_existed)
     }
 
-    /// This agent has changed something in the catalog, and its clients may ask for it at once.
+    /// Notes a write by this agent, which its clients expect to read at once.
     pub const fn wrote(&mut self, now: Instant) {
         self.own_write = Some(now);
     }
@@ -201,22 +203,23 @@ impl Entries {
         if watched {
             view.watch = Watch::Closed;
         }
-        // A delta applies only to the version that its watch named.
-        if is_current(view.index)
-            && (watched || rows.as_ref().is_none_or(|(_, how)| matches!(how, Replacement::Whole { .. })))
-        {
+        let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
+        // Additions and deltas apply only to the version that their watch named.
+        let is_applicable = watched || is_whole || rows.is_none();
+        if is_current(view.index) && is_applicable {
             let before = view.version();
-            let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
             if view.replace_rows(rows) {
                 if is_whole {
                     view.located = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
                 }
                 view.index = stamp.index.unwrap_or(view.index);
                 view.confirmed = view.confirmed.max(confirmed);
-                view.live |= watched;
+                if watched {
+                    view.subscription = Subscription::Live;
+                }
             }
-            self.changed |= view.wanted && view.has_existed && view.version() != before;
-            if view.wanted {
+            self.changed |= view.is_subscribed() && view.has_existed && view.version() != before;
+            if view.is_subscribed() {
                 self.unwatched.insert(scope.clone());
             }
         }
@@ -237,10 +240,13 @@ impl Entries {
                 Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
                     view.index = index.unwrap_or(view.index);
                     view.confirmed = view.confirmed.max(confirmed);
-                    view.live = true;
+                    view.subscription = Subscription::Live;
                 }
-                // Its last update was older than the view. A new watch at that time would have got the same one.
-                Watch::Closed if view.live => drop(self.unwatched.insert(scope.clone())),
+                // Its last update was older than the view, and was ignored. A watch at that time would have received
+                // the same update, so the next one has waited for this heartbeat.
+                Watch::Closed if view.is_live() => {
+                    self.unwatched.insert(scope.clone());
+                }
                 _ => {}
             }
         }
@@ -261,8 +267,12 @@ impl Entries {
         let views = std::mem::take(&mut self.views);
         self.forget();
         self.clear_responses();
-        for (scope, view) in views.iter().filter(|(_, view)| view.wanted) {
-            let new = CachedView { wanted: true, has_existed: view.has_existed, ..self.detach(scope, view.used) };
+        for (scope, view) in views.iter().filter(|(_, view)| view.is_subscribed()) {
+            let new = CachedView {
+                subscription: Subscription::Inactive,
+                has_existed: view.has_existed,
+                ..self.detach(scope, view.used)
+            };
             self.unwatched.insert(scope.clone());
             self.attach(scope.clone(), new);
         }
@@ -293,7 +303,7 @@ impl Entries {
         let Some(view) = self.views.remove(scope) else {
             return CachedView { index: self.floor, used: now, ..CachedView::default() };
         };
-        self.wanted -= usize::from(view.wanted);
+        self.wanted -= usize::from(view.is_subscribed());
         view
     }
 
@@ -303,11 +313,11 @@ impl Entries {
             view.rows = None;
             view.watch = Watch::Refused;
         }
-        // A template matches any number of names.
+        // A template matches any number of names, so matching one does not prove that this name exists.
         let query = if let Scope::Prepared(name) = &scope { view.query(name) } else { None };
         let has_query = query.is_some_and(|query| query.template == Template::default());
         view.has_existed |= has_query || view.size() > 0;
-        self.wanted += usize::from(view.wanted);
+        self.wanted += usize::from(view.is_subscribed());
         self.views.insert(scope, view);
         self.enforce_budget();
     }
@@ -316,7 +326,7 @@ impl Entries {
         let view = self.detach(scope, Instant::default());
         self.unwatched.remove(scope);
         self.floor = self.floor.max(view.index);
-        self.changed |= view.wanted && view.has_existed;
+        self.changed |= view.is_subscribed() && view.has_existed;
         self.abandoned_watches += usize::from(matches!(view.watch, Watch::Open(_)));
     }
 }
@@ -325,10 +335,14 @@ impl Entries {
 impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
     pub fn want(&mut self, scope: Scope, now: Instant) {
-        let view = self.detach(&scope, now);
-        self.changed |= !view.wanted && view.has_existed;
+        let mut view = self.detach(&scope, now);
+        if !view.is_subscribed() {
+            view.subscription = Subscription::Inactive;
+            self.changed |= view.has_existed;
+        }
+        view.used = now;
         self.unwatched.insert(scope.clone());
-        self.attach(scope, CachedView { wanted: true, used: now, ..view });
+        self.attach(scope, view);
     }
 
     /// Starts a new subscription, in which no view is watched yet.
@@ -337,7 +351,7 @@ impl Entries {
         self.abandoned_watches = 0;
     }
 
-    /// A watch cannot be cancelled, but ends with its subscription.
+    /// Whether to reconnect: the watches of evicted views cannot be cancelled, and end only with their subscription.
     pub(crate) const fn has_many_abandoned_watches(&self) -> bool {
         self.abandoned_watches > MISSING_BUDGET.entries
     }
@@ -370,14 +384,16 @@ impl Entries {
 
     /// No server offers subscriptions, so every query needs a fetch.
     pub fn follow_none(&mut self) {
-        self.views.iter_mut().for_each(|(_, view)| view.live = false);
+        for (_, view) in self.views.iter_mut() {
+            view.deactivate();
+        }
     }
 
     /// The current server does not watch this view.
     pub fn refused(&mut self, scope: &Scope) {
         if let Some(view) = self.views.get_mut(scope) {
             view.watch = Watch::Refused;
-            view.live = false;
+            view.deactivate();
         }
     }
 
@@ -390,7 +406,7 @@ impl Entries {
     /// The watches to send. Each is returned once.
     pub(crate) fn watches(&mut self, now: Instant) -> Vec<Request> {
         if std::mem::take(&mut self.resubscribe) {
-            for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.wanted) {
+            for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.is_subscribed()) {
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
@@ -401,13 +417,15 @@ impl Entries {
     fn watch(&mut self, scope: Scope, now: Instant) -> Option<Request> {
         let sent = self.next_request(now);
         let view = self.views.get_mut(&scope).filter(|view| view.watch == Watch::Closed)?;
-        // The owner of an address depends on every node and service.
+        // Reverse look-ups are not watched: the owner of an address depends on every node and service.
         if matches!(scope, Scope::Address(_)) || now.since(view.used) > IDLE {
-            view.live = false;
+            view.deactivate();
             return None;
         }
         view.watch = Watch::Open(sent);
-        view.live |= view.confirmed.age(now) < STALE;
+        if view.confirmed.age(now) < STALE {
+            view.subscription = Subscription::Live;
+        }
         let known = view.version().filter(|_| !view.needs_whole).map(|version| (version, view.last_change));
         Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }

@@ -23,7 +23,7 @@ pub(crate) struct RemoteRows {
     /// Where they are from. For a prepared query that is not always the datacenter that was asked.
     pub(crate) datacenter: Arc<str>,
     pub(crate) store: Arc<Store>,
-    /// Whether they are used only because no new ones could be had.
+    /// Whether they are served only because newer rows could not be fetched.
     pub(crate) is_stale: bool,
     /// How old their server's state was when they were fetched.
     pub(crate) source_age: Duration,
@@ -141,12 +141,17 @@ impl Entries {
     pub(crate) fn admit_remote(&mut self, key: RemoteKey, rows: Option<RemoteRows>, requested: Instant) {
         let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
         self.changed |= self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved);
-        match rows
-            .map(|rows| RemoteView { rows, requested: Confirmation::new(requested, Duration::ZERO), used: requested })
-            .filter(|view| view.bytes() <= BUDGET.bytes)
+        let view = rows.map(|rows| RemoteView {
+            rows,
+            requested: Confirmation::new(requested, Duration::ZERO),
+            used: requested,
+        });
+        if let Some(view) = view
+            && view.bytes() <= BUDGET.bytes
         {
-            Some(view) => self.remote.insert(key, view),
-            None => drop(self.remote.remove(&key)),
+            self.remote.insert(key, view);
+        } else {
+            self.remote.remove(&key);
         }
         self.enforce_budget();
     }

@@ -44,7 +44,9 @@ impl ReadKey {
     /// A `?cached` read with this key.
     pub(crate) fn call(&self) -> Call {
         let mut params = Params::default();
-        self.params.iter().for_each(|(name, value)| params.push(name, value));
+        for (name, value) in &self.params {
+            params.push(name, value);
+        }
         params.push("cached", "");
         Call {
             token: self.token.clone(),
@@ -63,7 +65,7 @@ impl ReadKey {
 #[derive(Debug)]
 pub(crate) struct CachedResponse {
     reply: Reply,
-    /// Those of the token when it arrived. It is not served once they are known to differ.
+    /// The token's permissions when the response arrived. It is not served once they are known to differ.
     permissions: May,
     confirmed: Confirmation,
     /// As `confirmed`, counted from the start of a blocking query: its response may have been delayed.
@@ -147,7 +149,10 @@ impl Entries {
 
     /// Caches a response unless there is a newer one. `None` removes it.
     pub(crate) fn admit_response(&mut self, key: &ReadKey, response: Option<CachedResponse>) {
-        let Some(response) = response else { return drop(self.responses.remove(key)) };
+        let Some(response) = response else {
+            self.responses.remove(key);
+            return;
+        };
         let old = self.responses.get(key);
         if old.is_none_or(|old| response.replaces(old)) {
             let CachedResponse { used, was_wanted, .. } = *old.unwrap_or(&response);
@@ -162,7 +167,9 @@ impl Entries {
 
     pub(crate) fn remove_responses(&mut self, is_gone: impl Fn(&str) -> bool) {
         let keys: Vec<_> = self.responses.keys().filter(|key| is_gone(&key.token)).cloned().collect();
-        keys.iter().for_each(|key| drop(self.responses.remove(key)));
+        for key in &keys {
+            self.responses.remove(key);
+        }
     }
 
     pub(crate) fn refresh(&self, key: &ReadKey) -> Option<Refresh> {
@@ -173,7 +180,8 @@ impl Entries {
         let Some(response) = self.responses.get_mut(key) else { return };
         response.used = now;
         let Refreshes { states, new, signal } = &mut self.refreshes;
-        // Random names leave room for real ones. They are rarely repeated, but not always missing: any name has a chain.
+        // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
+        // name: any name has a discovery chain, so random ones are not always missing.
         let limit = match (std::mem::replace(&mut response.was_wanted, true), response.is_missing()) {
             (true, false) => REFRESHES_MAX,
             (true, true) => REFRESHES_MAX / 2,

@@ -7,9 +7,24 @@ use lictor_base::time::Instant;
 use lictor_catalog::{Index, PreparedQuery, Scope, Store, query};
 use std::sync::Arc;
 
-/// The state of a view in the current subscription.
+/// Whether the cache follows a view, and so when it may be served.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Subscription {
+    /// The view was only fetched. It is not persisted, and stays so that later answers do not go back to an older state.
+    #[default]
+    None,
+    /// The view is persisted, and served while no server is reachable. Nothing updates it, so other reads need a fetch.
+    Inactive,
+    /// A watch updates the view, or will once a server is reachable, so a fetch would add nothing.
+    Live,
+}
+
+/// The request for a view's next change at the current server.
+///
+/// Each update closes the watch, and each new connection closes all, so this is independent of [`Subscription`].
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Watch {
+    /// No request is outstanding.
     #[default]
     Closed,
     /// The request sent at this time waits for the next change.
@@ -20,20 +35,17 @@ pub(super) enum Watch {
 
 #[derive(Debug, Default)]
 pub(super) struct CachedView {
-    /// With their version.
+    /// The rows and their version; `None` before the first response, and if they were denied or are too large.
     pub(super) rows: Option<(Arc<Store>, u64)>,
-    /// The rows lack no change up to this index, which is that of a row.
+    /// The highest index among the rows. A watch requests the changes after it.
     pub(super) last_change: Index,
     /// The highest index at which the catalog is known to have had these rows.
     pub(super) index: Index,
     pub(super) confirmed: Confirmation,
     pub(super) used: Instant,
-    /// Whether it is subscribed to, persisted, and served without servers. Other views only keep answers from going back.
-    pub(super) wanted: bool,
-    /// Whether a subscription updates it, or will once a server is reachable, so that a fetch would add nothing.
-    pub(super) live: bool,
+    pub(super) subscription: Subscription,
     pub(super) watch: Watch,
-    /// Whether the next update must be whole.
+    /// Whether the next watch must request all rows, because changes alone cannot bring the view up to date.
     pub(super) needs_whole: bool,
     /// Whether it has ever had a row.
     pub(super) has_existed: bool,
@@ -42,8 +54,24 @@ pub(super) struct CachedView {
 }
 
 impl CachedView {
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscription != Subscription::None
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.subscription == Subscription::Live
+    }
+
+    /// Notes that nothing updates the view any longer.
+    pub(super) fn deactivate(&mut self) {
+        if self.is_live() {
+            self.subscription = Subscription::Inactive;
+        }
+    }
+
     pub(super) fn held(&self, now: Instant) -> Option<CachedRows> {
         let (store, version) = self.rows.clone()?;
+        // The version of the rows does not cover coordinates, which change the order of answers.
         let version = version ^ self.located.unwrap_or_default().0;
         Some(CachedRows { store, age: self.confirmed.age(now), version })
     }
@@ -75,7 +103,7 @@ impl CachedView {
         let Some((rows, how)) = rows else {
             self.rows = None;
             self.watch = Watch::Refused;
-            self.live = false;
+            self.deactivate();
             return true;
         };
         let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
