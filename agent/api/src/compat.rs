@@ -37,7 +37,7 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
     Ok(())
 }
 
-/// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
+/// The rows that another agent has requested. It may see all rows of its own node, `caller`, whatever its token.
 pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
     match &asked.scope {
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),

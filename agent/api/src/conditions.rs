@@ -71,7 +71,7 @@ impl BackupSchedule {
 /// With a node's name, the key of the lock of `sync kubernetes`. Its value is the sync's problems, as text.
 pub const SYNC_PREFIX: &str = "lictor-sync/";
 
-/// See the module documentation.
+/// The findings of all sources, and the conditions that were last logged.
 #[derive(Debug, Default)]
 pub struct Conditions {
     found: Mutex<BTreeMap<(ConditionKind, Source), (Condition, Instant)>>,
@@ -198,9 +198,10 @@ pub(crate) fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) 
 /// The condition of a cluster without a leader. `failed`: the servers that are missing.
 pub(crate) fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
     let failed: Vec<_> = failed.collect();
-    let detail = match failed.is_empty() {
-        true => "this agent knows no leader, and no failed server".to_owned(),
-        false => format!("nothing can be written; failed servers: {}", failed.join(", ")),
+    let detail = if failed.is_empty() {
+        "this agent knows no leader, and no failed server".to_owned()
+    } else {
+        format!("nothing can be written; failed servers: {}", failed.join(", "))
     };
     Condition::new(ConditionKind::NoLeader, detail)
 }

@@ -1,4 +1,4 @@
-//! Logins by JWT (RFC 7519): whom an auth method trusts, and what a token signed by one of them claims.
+//! Logins by JWT (RFC 7519): the configuration of an auth method, and the validation of tokens against it.
 
 use super::jwks::{KeySource, STALE_MAX};
 use super::keys::{KeySet, Signed};
@@ -78,7 +78,7 @@ fn lines(problems: &[String]) -> String {
     problems.iter().map(|problem| format!("* {problem}")).collect::<Vec<_>>().join("\n")
 }
 
-/// Why a token is not believed.
+/// Why a JWT is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJwt {
     #[error("missing jwt")]
@@ -99,7 +99,7 @@ pub enum BadJwt {
     List(String),
 }
 
-/// What a login is known by: the claims that the auth method names.
+/// The claims that the auth method maps to names, for binding rules to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Claims {
     #[serde(rename = "value")]
@@ -155,7 +155,7 @@ fn decode_json(part: &str) -> Result<Value, BadJwt> {
     serde_json::from_slice(&decode(part)?).or(Err(BadJwt::Syntax("a part is not JSON")))
 }
 
-/// Whom an auth method trusts.
+/// Validates JWTs by the configuration of an auth method.
 #[derive(Debug)]
 pub struct Trust {
     /// Empty if they come from `source`.
@@ -230,7 +230,7 @@ impl Trust {
         self.cache_duration
     }
 
-    /// The claims that a login may be known by, all of them empty.
+    /// All mapped claims, with empty values.
     pub fn blank(&self) -> Claims {
         Claims {
             values: self.values.values().map(|name| (name.clone(), String::new())).collect(),
@@ -238,7 +238,7 @@ impl Trust {
         }
     }
 
-    /// What this token claims, if it is to be believed at this time.
+    /// Validates a token at this time, and returns its mapped claims.
     pub fn claims(&self, token: &str, unix_s: u64) -> Result<Claims, BadJwt> {
         let jwt = self.admit(token)?;
         if !jwt.is_signed_by(&self.keys) {
@@ -361,7 +361,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Draws a key; `None` if the system gives no randomness.
+    /// Generates a key; `None` if the system's random number generator fails.
     pub fn new() -> Option<Self> {
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new()).ok()?;
         Self::of(document.as_ref())
@@ -388,7 +388,7 @@ impl Signer {
         pem::wrapped("PUBLIC KEY", &self.public_der)
     }
 
-    /// A token with these claims; `None` if the system gives no randomness.
+    /// Signs a token with these claims; `None` if the system's random number generator fails.
     pub fn sign(&self, claims: &Value) -> Option<String> {
         let part = |value: &str| URL_SAFE_NO_PAD.encode(value);
         let signed = format!("{}.{}", part(r#"{"alg":"ES256","typ":"JWT"}"#), part(&claims.to_string()));
@@ -397,7 +397,7 @@ impl Signer {
     }
 }
 
-/// Unknown fields, and numbers that are none.
+/// Rejects unknown fields, and strings in numeric fields.
 fn undecodable(object: &Object<'_>) -> Result<(), BadTrust> {
     let known = |name: &str| FIELDS.iter().find(|(field, _)| field.eq_ignore_ascii_case(name));
     let mut problems: Vec<String> = object

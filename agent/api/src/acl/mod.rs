@@ -1,8 +1,8 @@
-//! Access control on this agent: whose request it is and what that may do ([`Speaker`]), the agent's own tokens, how rules
-//! are written, and how clients that are known elsewhere log in.
+//! Access control on this agent: the caller of a request and its permissions ([`Speaker`]), the agent's own tokens, the
+//! syntax of rules, and logins through auth methods.
 //!
-//! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers decide from their own view. A client
-//! agent decides only what concerns itself, with what a server told it of a token.
+//! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers authorize from their own view. A
+//! client agent authorizes only requests about itself, with tokens that a server has resolved.
 
 mod issuers;
 mod jwks;

@@ -1,4 +1,5 @@
-//! What a change of the agent's own services and checks needs. What is not there needs nothing: the answer says so.
+//! The permissions needed to change this agent's services and checks. An unknown service or check needs none, since the
+//! request then fails as not found.
 
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -14,7 +15,7 @@ struct Needs<'a> {
     may: &'a dyn Authorizer,
 }
 
-/// Whether a client may change this.
+/// Checks that these permissions allow a change.
 ///
 /// # Errors
 /// The first right that is missing.
@@ -24,7 +25,7 @@ pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -
         Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => {
             needs.service(&spec.service.name)?;
             needs.of_service(&spec.service.id)?;
-            // A proxy speaks for the service behind it.
+            // A proxy acts as the service behind it.
             Proxy::destination_of(&spec.service).map_or(Ok(()), |name| needs.service(&name))?;
             spec.checks.iter().try_for_each(|check| needs.of_check(&check.id))
         }
@@ -50,7 +51,7 @@ pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -
     }
 }
 
-/// Whether a client may have a check run.
+/// Checks that these permissions allow running a check on demand.
 ///
 /// # Errors
 /// The right that is missing.
@@ -71,7 +72,7 @@ impl Needs<'_> {
         self.write(Resource::Service, name)
     }
 
-    /// The service that has this id now.
+    /// Requires write permission on the service that has this id now.
     fn of_service(&self, id: &ServiceId) -> Asked {
         let services = &self.local.services;
         // Ids are compared regardless of case, but nearly always given as they are.
@@ -79,7 +80,7 @@ impl Needs<'_> {
         held.map_or(Ok(()), |service| self.service(&service.name))
     }
 
-    /// The service, or else the node, of the check that has this id now.
+    /// Requires write permission on the service, or else the node, of the check that has this id now.
     fn of_check(&self, id: &CheckId) -> Asked {
         let checks = &self.local.checks;
         match checks.get(id).or_else(|| checks.values().find(|check| folded(&check.id) == folded(id))) {

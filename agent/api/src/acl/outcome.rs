@@ -1,4 +1,4 @@
-//! What a command comes to that may not be done, and what the proposer adds to one that may.
+//! The outcomes of denied commands, and the ids and secrets that the proposer adds to ACL commands.
 
 use super::{Speaker, Stranger, digest};
 use lictor_catalog::acl::{Denied, Right};
@@ -7,7 +7,7 @@ use lictor_catalog::{AclCommand, AclRow, Outcome, Refusal, TxnFailure, TxnFault}
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The outcome in place of that of a command that this client may not have done.
+/// The outcome of a command that the caller may not execute.
 pub fn refusal(refused: Denied, speaker: &Speaker) -> Outcome {
     let denied = |right: &Right| Refusal::Denied { why: speaker.lacks(right), rule: right.rule().to_string() };
     match refused {
@@ -24,12 +24,12 @@ pub fn refusal(refused: Denied, speaker: &Speaker) -> Outcome {
     }
 }
 
-/// The outcome in place of that of a command whose client has no valid token.
+/// The outcome of a command whose caller has no valid token.
 pub fn unknown(stranger: Stranger) -> Outcome {
     Outcome::Refused(Refusal::Denied { why: stranger.to_string(), rule: String::new() })
 }
 
-/// Adds the ids and secrets that a new row does not have yet. `next` cannot be guessed.
+/// Generates the ids and secrets that a new row lacks. `next` must return values that cannot be guessed.
 pub fn draw(command: &mut AclCommand, next: impl Fn() -> Uuid) {
     let row = match command {
         AclCommand::Bootstrap { token, .. } => return draw_token(token, next),

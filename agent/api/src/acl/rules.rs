@@ -1,10 +1,10 @@
-//! The language of rules: HCL or JSON, as policies have them.
+//! Parses the rules of a policy, in HCL or JSON.
 
 use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_config as config;
 use serde_json::{Map, Value};
 
-/// Why a text is no policy. Texts as Consul has them, as far as clients may look for them.
+/// Why a text is not a valid policy. The messages are Consul's wherever clients may match on them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRules {
     #[error("Failed to parse ACL rules: {0}")]
@@ -45,7 +45,7 @@ pub fn parse(text: &str) -> Result<Vec<Rule>, BadRules> {
 /// Words of other editions and releases of Consul, and of its guides, that its community edition ignores.
 const FOREIGN: [&str; 5] = ["coordinate", "identity", "namespace", "partition", "sentinel"];
 
-/// What the text of a policy says.
+/// A parsed policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     pub rules: Vec<Rule>,

@@ -1,4 +1,4 @@
-//! Whose request it is.
+//! The caller of a request, and its permissions.
 
 use lictor_catalog::acl::{Access, Resource, Right, Rights};
 use lictor_catalog::model::NodeName;
@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Rights that are cheap to pass on and to compare, so that equal reads with equal rights share one answer.
+/// Permissions that are cheap to clone and compare, so that equal reads with equal permissions can share one response.
 #[derive(Clone, Debug, Default)]
 pub struct May(
     /// With a hash of the rights; `None`: everything is allowed.
@@ -78,22 +78,22 @@ pub enum Who {
     Recovery(NodeName),
 }
 
-/// The client that makes a request, as far as rights go.
+/// The client that makes a request, with its permissions.
 #[derive(Clone, Debug)]
 pub struct Speaker {
     pub who: Who,
     pub may: May,
-    /// Unix time in ms from which on its token is unknown.
+    /// When its token expires, as Unix time in ms.
     pub expires_ms: Option<u64>,
-    /// Whether some of its rights are those of roles.
+    /// Whether some of its permissions come from roles.
     pub by_roles: bool,
 }
 
-/// Any client, where there is no access control.
+/// The caller of every request while ACLs are disabled.
 pub static ANYONE: Speaker = Speaker { who: Who::Anyone, may: May(None), expires_ms: None, by_roles: false };
 
 impl Speaker {
-    /// Says which right is missing, in Consul's words.
+    /// The error message for a missing permission, in Consul's words.
     pub fn lacks(&self, right: &Right) -> String {
         let Right { access, resource, name } = right;
         let on = if name.is_empty() { String::new() } else { format!(" on {name:?}") };
@@ -109,20 +109,21 @@ impl Speaker {
         }
     }
 
-    /// Whether a client is told that something was left out. One without a token is not, as in Consul.
+    /// Whether responses tell this caller that ACLs have filtered them. As in Consul, anonymous callers are not told.
     pub fn hears_of_filters(&self) -> bool {
         self.who != Who::Anonymous
     }
 }
 
-/// Why a secret belongs to none.
+/// Why a secret does not resolve to a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum Stranger {
     #[error("ACL not found")]
     Unknown,
+    /// The token is unknown, and ACLs have not been bootstrapped yet.
     #[error("ACL system must be bootstrapped before making any requests that require authorization: ACL not found")]
     Unfounded,
-    /// Words that older releases of Consul gave a meaning.
+    /// `allow`, `deny` or `manage`, which named built-in tokens in older releases of Consul.
     #[error("Cannot resolve root ACL")]
     Reserved,
 }

@@ -1,4 +1,5 @@
-//! Finds out who speaks: by the tokens in the catalog, by what a server told, or by the agent's own recovery token.
+//! Resolves a secret to a caller: from the catalog's tokens, from cached responses of servers, or as the agent's
+//! recovery token.
 
 use super::speaker::{ANYONE, May, Speaker, Stranger, Who};
 use lictor_base::time::{Instant, median};
@@ -14,7 +15,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum number of tokens whose rights are remembered. A client agent then forgets the older half, and a server all.
+/// Maximum number of cached tokens. When it is reached, a client agent evicts the older half, and a server all.
 const KNOWN_MAX: usize = 16_384;
 /// Maximum length of a secret in bytes. A longer one is unknown, without asking anyone.
 const SECRET_MAX: usize = 1024;
@@ -25,24 +26,25 @@ pub fn digest(secret: &str) -> [u8; 32] {
     digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// What a server tells of a token.
+/// A token as a server has resolved it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identified {
-    /// `None` for the token of clients without one.
+    /// `None` for the anonymous token.
     pub accessor: Option<Uuid>,
     pub rights: Rights,
     pub expires_ms: Option<u64>,
     pub by_roles: bool,
 }
 
-/// The tokens whose rights are known.
+/// The cache of resolved tokens.
 #[derive(Debug, Default)]
 struct Known {
-    /// On a server: the tables that they were made from.
+    /// On a server: the ACL tables from which the entries were resolved.
     tables: Acl,
-    /// On a client agent: when tokens were last known to be gone, by digest. An older state may still have them.
+    /// On a client agent: when each token was last confirmed not to exist, by digest. A response from an older state
+    /// must not bring it back.
     gone: HashMap<[u8; 32], Instant>,
-    /// The same for any token: the time of a restore, or of the entries that `gone` had no room for.
+    /// The same for all tokens at once: the time of a restore, or the latest time that was evicted from `gone`.
     revoked: Instant,
     /// By secret; on a client agent with the time at which a leader last confirmed each.
     speakers: HashMap<String, (Arc<Speaker>, Instant)>,
@@ -58,7 +60,7 @@ impl Known {
         match response {
             Ok(identified) => {
                 if self.speakers.len() >= KNOWN_MAX {
-                    // Those in use are needed during an outage.
+                    // Keep the recently confirmed half: tokens in use are needed during an outage.
                     let middle = median(self.speakers.values().map(|(_, at)| *at));
                     self.speakers.retain(|_, (_, at)| *at > middle);
                 }
@@ -78,7 +80,7 @@ impl Known {
     }
 }
 
-/// See the module documentation.
+/// Resolves and caches tokens, and holds the agent's own.
 #[derive(Debug)]
 pub struct Speakers {
     config: AclConfig,
@@ -86,7 +88,7 @@ pub struct Speakers {
     node: NodeName,
     anyone: Arc<Speaker>,
     tokens: RwLock<AgentTokens>,
-    /// As the configuration has them.
+    /// The agent's tokens as last configured, without changes made through the API.
     configured: RwLock<AgentTokens>,
     known: RwLock<Known>,
 }
@@ -112,7 +114,7 @@ impl Speakers {
         }
     }
 
-    /// Whether there is access control.
+    /// Whether ACLs are enabled.
     pub const fn enabled(&self) -> bool {
         self.config.enabled
     }
@@ -131,7 +133,8 @@ impl Speakers {
         change(&mut write(&self.tokens));
     }
 
-    /// Takes the tokens of a configuration that was read again. Where it says the same as before, what was set since stays.
+    /// Applies the tokens of a reloaded configuration. One that has not changed there keeps any value set through the
+    /// API.
     pub fn configure(&self, mut new: AgentTokens) {
         let mut tokens = write(&self.tokens);
         let mut old = write(&self.configured);
@@ -157,24 +160,25 @@ impl Speakers {
         }
     }
 
-    /// The secret that counts for a request with this one: that of the agent if it has none.
+    /// The secret that applies to a request: the given one, or else the agent's default token.
     pub fn secret_for(&self, given: &str) -> String {
         if given.is_empty() { read(&self.tokens).default.reveal().to_owned() } else { given.to_owned() }
     }
 
-    /// The secret that counts for DNS.
+    /// The secret that applies to DNS queries: the DNS token, or else the default token.
     pub fn secret_for_dns(&self) -> String {
         let tokens = read(&self.tokens);
         let own = if tokens.dns.reveal().is_empty() { &tokens.default } else { &tokens.dns };
         own.reveal().to_owned()
     }
 
-    /// Any client, where there is no access control or none is needed.
+    /// A caller with all permissions, for when ACLs are disabled or do not apply.
     pub fn anyone(&self) -> Arc<Speaker> {
         Arc::clone(&self.anyone)
     }
 
-    /// Who this is, if that can be said without the catalog.
+    /// Resolves a secret if that needs no catalog: ACLs are disabled, the secret is invalid, or it is the recovery
+    /// token.
     pub fn without_catalog(&self, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
         if !self.config.enabled {
             return Ok(Some(self.anyone()));
@@ -195,7 +199,7 @@ impl Speakers {
         Ok(Some(Arc::new(Speaker { who, may, expires_ms: None, by_roles: false })))
     }
 
-    /// Who this is by the tables of a server.
+    /// Resolves a secret from a server's ACL tables, through the cache.
     pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Speaker>, Stranger> {
         let lives = |speaker: &Speaker| speaker.expires_ms.is_none_or(|end| now_ms < end);
         {
@@ -215,7 +219,7 @@ impl Speakers {
         Ok(speaker)
     }
 
-    /// Who this is, for an agent that asks.
+    /// Resolves a secret from the ACL tables without the cache, in the form that is sent to client agents.
     pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Identified, Stranger> {
         let anonymous = secret.is_empty();
         let none = Grants::default();
@@ -223,7 +227,7 @@ impl Speakers {
         let token = token.filter(|token| !token.has_expired(now_ms));
         let grants = match token {
             Some(token) => &token.grants,
-            // Before the first leader has made it, it gives nothing.
+            // Until the first leader has created the anonymous token, it has no grants.
             None if anonymous => &none,
             None if acl.bootstrapped() == Index(0) => return Err(Stranger::Unfounded),
             None => return Err(Stranger::Unknown),
@@ -236,12 +240,12 @@ impl Speakers {
         })
     }
 
-    /// What a server told of a token, and whether that still counts without asking again.
+    /// The cached caller for a secret, and whether it is still fresh enough to use without a server.
     pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Speaker>, bool)> {
         let (speaker, at) = read(&self.known).speakers.get(secret).cloned()?;
         let AclConfig { ttl, role_ttl, .. } = self.config;
-        let counts = if speaker.by_roles { ttl.min(role_ttl) } else { ttl };
-        let fresh = now.since(at) < counts && speaker.expires_ms.is_none_or(|end| now_ms < end);
+        let ttl = if speaker.by_roles { ttl.min(role_ttl) } else { ttl };
+        let fresh = now.since(at) < ttl && speaker.expires_ms.is_none_or(|end| now_ms < end);
         Some((speaker, fresh))
     }
 
@@ -250,10 +254,10 @@ impl Speakers {
         read(&self.known).speakers.get(secret).map(|(_, at)| *at)
     }
 
-    /// Remembers what a server told of a token. One that is unknown is asked for again each time.
+    /// Caches a server's response about a token. An unknown token is looked up again with each request.
     ///
     /// # Errors
-    /// [`Stranger`], as told.
+    /// The server's [`Stranger`].
     pub fn learn(
         &self,
         secret: &str,
@@ -277,9 +281,10 @@ impl Speakers {
         let confirmed = requested - age;
         let cached = known.speakers.get(secret).cloned();
         let gone = known.gone.get(&digest(secret)).map_or(known.revoked, |at| known.revoked.max(*at));
+        let is_newest = confirmed >= cached.as_ref().map_or(gone, |(_, at)| *at);
         let speaker = match cached {
-            _ if confirmed >= cached.as_ref().map_or(gone, |(_, at)| *at) => known.insert(secret, response, confirmed),
-            // A later request has overtaken this one.
+            _ if is_newest => known.insert(secret, response, confirmed),
+            // A later request has overtaken this one. The response is current enough to use, but not to cache.
             _ if age.is_zero() => response.map(|identified| Arc::new(identified.into())),
             Some((speaker, _)) if speaker.expires_ms.is_none_or(|end| now_ms < end) => Ok(speaker),
             // It may be a token that is known to be gone.
@@ -302,8 +307,8 @@ impl Speakers {
         *write(&self.known) = Known { revoked: confirmed, ..Known::default() };
     }
 
-    /// Who this counts as while no server can be asked. `last`: what was told of the token before. One that has ended gives
-    /// nothing.
+    /// The caller that `down_policy` assumes while no server is reachable. `last` is the cached caller, if any. An
+    /// expired token gets no permissions under any policy.
     pub fn without_servers(&self, secret: &str, last: Option<Arc<Speaker>>, now_ms: u64) -> Arc<Speaker> {
         let by_default = |open| {
             let who = if secret.is_empty() { Who::Anonymous } else { Who::Token(Uuid::nil()) };

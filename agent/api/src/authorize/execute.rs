@@ -20,7 +20,8 @@ pub(crate) enum Grant {
     Handler,
 }
 
-/// Executes a command at the leader. The error is the log's answer, if that is not an outcome.
+/// Executes a command at the leader. `Err` holds the log's response if the command was not applied, or may not have
+/// been.
 pub(crate) async fn execute<H: Host>(
     host: &H,
     command: Command,
@@ -33,12 +34,14 @@ pub(crate) async fn execute<H: Host>(
         Ok(is_writer) => is_writer,
         Err(refusal) => return filtered(refusal),
     };
-    // Anyone could fill the log with commands that need no write permission, such as ending an unknown session.
+    // Anyone could fill the log with commands that need no write permission, such as destroying an unknown session.
+    // Those that change nothing are therefore answered without a log entry.
     if !is_writer {
         let view = trusted(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
-        if let Some(outcome) =
-            authorize(&view.store, &command, caller, grant).err().or_else(|| no_op(&view.store, &command))
-        {
+        if let Err(refusal) = authorize(&view.store, &command, caller, grant) {
+            return filtered(refusal);
+        }
+        if let Some(outcome) = no_op(&view.store, &command) {
             return filtered(outcome);
         }
     }
@@ -61,7 +64,10 @@ fn authorize(store: &Store, command: &Command, caller: &Speaker, grant: Grant) -
 /// The outcome of a command that would change nothing.
 fn no_op(store: &Store, command: &Command) -> Option<Outcome> {
     // The leader refuses a command above the feature level before it enters the log.
-    let applied = (command.level() <= store.feature_level()).then(|| store.dry_run(command.clone()))?;
+    if command.level() > store.feature_level() {
+        return None;
+    }
+    let applied = store.dry_run(command.clone());
     (!applied.touched.all && applied.touched.watches.is_empty()).then_some(applied.outcome)
 }
 

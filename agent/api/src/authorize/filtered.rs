@@ -52,7 +52,7 @@ impl Filtered<Store> {
         Self(self.0.in_first_layout())
     }
 
-    /// The rows on the wire; nothing if the receiver knows them by this fingerprint.
+    /// Encodes the rows. The result is empty if their fingerprint is `known`.
     pub(crate) fn encode(&self, known: Option<u64>) -> Bytes {
         rpc::write_part(&self.0, known)
     }

@@ -1,7 +1,8 @@
-//! Access control on the way of a call: who makes it, and whether that may have done what the call asks for.
+//! Access control on the request path: identifies the caller, and checks its permissions.
 //!
-//! The server that serves a call decides, by what it knows. One that follows may not have heard yet of a token or rule, so
-//! it asks a quorum before it refuses. Without one it reports its age, so that a client agent can ask another server.
+//! The server that executes a request decides from its own state. A follower may not have applied a new token or rule
+//! yet, so it confirms its state with a quorum before it refuses. Without a quorum it reports the age of its state, so
+//! that a client agent can try another server.
 
 mod execute;
 mod filtered;
@@ -28,15 +29,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The same for its DNS token.
+/// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 
-/// How long a server may take to say who has a token before the next one is asked.
+/// How long one server may take to resolve a token before the next one is tried.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers that are asked for one token.
 const SERVERS_MAX: usize = 5;
 
-/// Who speaks with this secret, by what this server knows.
+/// Resolves a token from this server's own state.
 pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     let speakers = host.speakers();
     match speakers.without_catalog(secret)? {
@@ -45,8 +46,8 @@ pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc
     }
 }
 
-/// What this token may see of a part of the catalog, by what this server knows. A prepared query may speak for those who run
-/// it.
+/// The permissions with which a scope is read, from this server's own state. The token of a prepared query, if it has
+/// one, takes the place of the caller's.
 pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<May, Stranger> {
     let own = match scope {
         Scope::Prepared(name) => own_token(&view.store, name),
@@ -55,17 +56,17 @@ pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str)
     Ok(identify_here(host, view, own.as_deref().unwrap_or(token))?.may.clone())
 }
 
-/// The secret with which a prepared query speaks for those who run it.
+/// The token stored in a prepared query, which applies to everyone who executes it.
 fn own_token(store: &Store, query: &str) -> Option<String> {
     query::resolve(store, query).map(|query| query.token).filter(|token| !token.is_empty())
 }
 
-/// Who speaks with this secret, by what this server knows or others told this agent.
+/// Resolves a token from this server's state, the agent's cache or a server. If all fail, `down_policy` decides.
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
 }
 
-/// The caller with this secret while no server can tell.
+/// The caller that `down_policy` assumes for this secret while no server can resolve it.
 pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
     let cached = host.speakers().told(secret, host.now(), host.unix_ms());
     host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
@@ -98,7 +99,7 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
     response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 
-/// Asks the presumed leader who has this secret, unless that is this server.
+/// Resolves a token at the presumed leader, unless that is this server.
 pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speaker> {
     host.speakers().without_catalog(secret).ok()?;
     let servers = elsewhere(host, place_write(&host.view()), 0).ok()??;
@@ -106,7 +107,8 @@ pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speak
     response.ok().map(Speaker::from)
 }
 
-/// Whom to ask about tokens, if this server may have missed changes: it is catching up, has a full disk, or has stalled.
+/// The servers that should resolve tokens if this one may have missed changes, because it is catching up, has a full
+/// disk, or has stalled.
 fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
     let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
     // A leader that has stalled does not know its successor.
@@ -135,12 +137,13 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
     responses.into_iter().min_by_key(|(_, age)| *age)
 }
 
-/// Whether the client with this token may have a backup, by what this server knows. It holds all secrets.
+/// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
+/// secrets.
 pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
     permitted_here(host, view, secret, Resource::Acl, "")
 }
 
-/// Whether the agent with this token may speak for this node, by what this server knows.
+/// Checks in this server's state that a token has `node:write` on this node.
 pub(crate) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
     permitted_here(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
@@ -155,10 +158,11 @@ fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, 
     caller.may.ask(Access::Write, what, name).map_err(|right| caller.lacks(&right))
 }
 
-/// The client of a call, if it may use the route at all, and the newest view that had to be looked at to tell.
+/// Identifies the caller and checks the route's permission. Also returns the view that decided, which may be newer than
+/// the given one.
 ///
 /// # Errors
-/// The attempt's result: a refusal, or that this server does not know enough to tell.
+/// The result of the attempt: a refusal, or unserved if this server has not caught up.
 pub(crate) async fn route<H: Host>(
     host: &H,
     mut view: Arc<View>,
@@ -167,6 +171,7 @@ pub(crate) async fn route<H: Host>(
     if !host.speakers().enabled() || request.route.permission == Permission::Open {
         return Ok((host.speakers().anyone(), view));
     }
+    // A follower may lag, so it confirms its state with a quorum once before it refuses.
     let mut asked = !host.facts().config.server || view.leading;
     loop {
         let refused = match identify(host, &view, &request.secret).await {
@@ -191,7 +196,7 @@ pub(crate) async fn route<H: Host>(
     }
 }
 
-/// Prepares a read for this client: it may ask this, and sees what it may.
+/// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
 pub(crate) async fn read<H: Host>(
     host: &H,
     view: &View,
@@ -216,8 +221,8 @@ pub(crate) async fn read<H: Host>(
     Ok(())
 }
 
-/// Whether a client may still see what its read has waited for: its token may have ended or changed meanwhile. If its rights
-/// are others now, the read has them, and is to be carried out again.
+/// Authorizes a blocking read again after its wait, during which the token may have expired or changed. `Ok(false)`:
+/// `read` now has other permissions, and must be evaluated again.
 pub(crate) async fn after_wait<H: Host>(
     host: &H,
     view: &View,
@@ -237,18 +242,18 @@ fn refused_read(refused: Denied, caller: &Speaker, permission: Permission) -> Re
     match refused {
         Denied::Lacks(right) => denied(caller, &right, permission),
         Denied::Operations(lacking) => {
-            let told = |(at, right): (usize, Right)| (at, caller.lacks(&right));
+            let describe = |(position, right): (usize, Right)| (position, caller.lacks(&right));
             let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
-            answer::refused_looks(lacking.into_iter().map(told)).with(MISSING_RULE, rule)
+            answer::refused_looks(lacking.into_iter().map(describe)).with(MISSING_RULE, rule)
         }
         Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
     }
 }
 
-/// Lets an operator make another first token who has access to the files of the leader.
+/// Allows another ACL bootstrap if an operator has put the reset file into the leader's data directory.
 ///
 /// # Errors
-/// The refusal, if the file says another index than that of the last one.
+/// A refusal if the index in the file is not that of the last bootstrap.
 pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
     let since = host.view().store.acl().bootstrapped();
     let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
@@ -264,7 +269,7 @@ pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), R
     }
 }
 
-/// Whether this client may have the agent do something.
+/// Checks that the caller may have this agent perform an action.
 pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Permission) -> Result<(), Reply> {
     if !host.speakers().enabled() {
         return Ok(());
@@ -272,7 +277,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Pe
     let permitted = match act {
         Act::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
         Act::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
-        // What their routes need was there.
+        // These need only the permission of their route, which has been checked.
         Act::Fire(_)
         | Act::Join(_)
         | Act::JoinConfigured(_)

@@ -1,4 +1,4 @@
-//! Commands that no call asks for, such as those of anti-entropy, on their way to the leader.
+//! Submits commands that come from no HTTP request, such as those of anti-entropy, to the leader.
 
 use super::{Filtered, Grant, execute, identify_here};
 use crate::acl::{self, May};
@@ -15,17 +15,17 @@ use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whose rights a command needs that no call asks for.
+/// On whose behalf a command is submitted.
 #[derive(Clone, Copy, Debug)]
 pub enum By<'a> {
-    /// None: the leader itself wants it.
+    /// The leader itself, which needs no permission.
     Leader,
-    /// Those of the token with this secret.
+    /// The token with this secret.
     Token(&'a str),
 }
 
-/// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for those of
-/// anti-entropy. `held` is called once if the first attempt fails.
+/// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for the commands of
+/// anti-entropy. `on_retry` is called once if the first attempt fails.
 pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl Fn() + Sync) -> Pushed {
     let until = host.now() + CALL_TIMEOUT;
     let told = AtomicBool::new(false);
@@ -45,7 +45,8 @@ pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl 
 /// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
 pub(crate) async fn step<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    Ok(repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?.map(Filtered::into_inner))
+    let outcome = repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?;
+    Ok(outcome.map(Filtered::into_inner))
 }
 
 /// Applies a command that another agent forwarded. It is tried once: the origin repeats it.

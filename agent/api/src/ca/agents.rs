@@ -1,5 +1,5 @@
-//! Certificates by which agents know each other: an authority that the operator keeps, and what it signs. The cluster's own
-//! authority, which signs for services and for client agents, is another one (`authority.rs`).
+//! The operator's CA for TLS between agents, and the certificates that it signs. The cluster's own CA, which signs for
+//! services and client agents, is separate (`authority.rs`).
 
 use super::authority::{PublicKey, date, generate, named, sec1, trust_domain};
 use super::pem;
@@ -30,7 +30,7 @@ pub struct Pair {
     pub key: String,
 }
 
-/// What an authority is to be like.
+/// The parameters of a new CA.
 #[derive(Clone, Debug, Default)]
 pub struct NewAuthority {
     /// Empty for a name with the serial number.
@@ -41,7 +41,7 @@ pub struct NewAuthority {
     pub trust_domain: Option<Uuid>,
 }
 
-/// What a certificate is to be like.
+/// The parameters of a new certificate.
 #[derive(Clone, Debug, Default)]
 pub struct NewCertificate {
     /// The first one is also its common name.
@@ -106,7 +106,7 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
     params.not_after = date(unix_s + u64::from(days) * DAY);
 }
 
-/// Makes an authority.
+/// Generates a self-signed CA.
 pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let serial = serial()?;
@@ -171,7 +171,7 @@ fn sign(
     Ok(Pair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
 }
 
-/// Whether those who trust the root accept the certificate.
+/// Verifies the certificate against the root, as a peer would.
 fn covered(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
     TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(NotSigned::NotCovered)

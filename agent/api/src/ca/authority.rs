@@ -60,7 +60,7 @@ pub fn trust_domain(id: Uuid) -> String {
 /// Creates a root certificate.
 ///
 /// # Errors
-/// When the system gives no randomness.
+/// If the system's random number generator fails.
 pub fn found(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
     let key = PrivateKey::generate_ec(256).ok_or(Error::RingUnspecified)?;
     self_signed(trust_domain, &key, &signing, 1, unix_s)
@@ -227,7 +227,8 @@ pub fn certify_agent(
     unix_s: u64,
 ) -> Result<Vec<u8>, Error> {
     let identity = AgentIdentity { node: node.to_owned(), token: None };
-    certify_identity(authority, datacenter, &identity, valid_for, key, unix_s)
+    let (names, addresses) = valid_for;
+    certify_identity(authority, datacenter, &identity, names, addresses, key, unix_s)
 }
 
 /// As [`certify_agent`], with the token that the certificate is bound to.
@@ -235,7 +236,8 @@ pub(crate) fn certify_identity(
     authority: &Authority,
     datacenter: &str,
     identity: &AgentIdentity,
-    (names, addresses): (&[String], &[IpAddr]),
+    names: &[String],
+    addresses: &[IpAddr],
     key: &[u8],
     unix_s: u64,
 ) -> Result<Vec<u8>, Error> {
@@ -262,7 +264,7 @@ pub enum Holder {
     Service,
     /// A client agent that has got it from the servers.
     Agent,
-    /// It is not of a cluster's own authority.
+    /// A root, or a certificate that a cluster's own CA has not signed.
     Other,
 }
 
@@ -282,7 +284,7 @@ struct Signed {
     not_after: u64,
 }
 
-/// Signs what `params` say of the subject, for use as server and as client.
+/// Signs a leaf certificate for the subject in `params`, for use as a server and as a client.
 fn sign(authority: &Authority, mut params: CertificateParams, key: &[u8], unix_s: u64) -> Result<Signed, Error> {
     let not_before = unix_s.saturating_sub(SKEW);
     let not_after = unix_s + authority.signing.leaf_life.as_secs();
@@ -299,7 +301,7 @@ fn sign(authority: &Authority, mut params: CertificateParams, key: &[u8], unix_s
 /// Generates a key for a certificate.
 ///
 /// # Errors
-/// When the system gives no randomness.
+/// If the system's random number generator fails.
 pub fn generate() -> Result<Key, Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let public = key.public_key_raw().to_vec();

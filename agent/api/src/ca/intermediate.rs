@@ -15,7 +15,7 @@ pub struct IntermediateKey {
 }
 
 /// # Errors
-/// When the system gives no randomness.
+/// If the system's random number generator fails.
 pub fn generate() -> Result<IntermediateKey, Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     Ok(IntermediateKey { public: key.public_key_raw().to_vec(), private: key.serialize_der().into() })

@@ -1,5 +1,5 @@
-//! Certificate authorities as values: the cluster's own, which signs for services and client agents, and the one that an
-//! operator keeps for agents. Who signs, and where roots and keys are kept, is decided elsewhere.
+//! CAs as plain values: the cluster's own, which signs for services and client agents, and the operator's, for TLS
+//! between agents. Other modules decide who signs, and where roots and keys are stored.
 
 pub mod agents;
 pub mod authority;

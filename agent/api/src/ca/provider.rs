@@ -61,7 +61,7 @@ pub(crate) struct Ca<'a> {
     pub(crate) vault: &'a Vault,
     pub(crate) store: &'a Store,
     pub(crate) datacenter: &'a str,
-    /// That of a first root.
+    /// The trust domain to use if there is no root yet.
     pub(crate) trust_domain: Uuid,
     pub(crate) is_federated: bool,
     pub(crate) unix_ms: u64,
@@ -85,7 +85,8 @@ impl Ca<'_> {
         let root = Authority { serial, signing: settings.signing.clone(), ..root };
         rotation::allows_intermediates(&root)?;
         let intermediate = self.intermediate(&session, &root).await?;
-        // That has tested the credentials. Each new intermediate pushes out one that may still be in use.
+        // Signing has tested the credentials. Keep the current intermediate if it still fits: each new one pushes out
+        // one that may still be in use.
         let present = self.store.intermediates().last().filter(|Intermediate { root: id, authority }| {
             *id == root.id
                 && authority.signing.intermediate_life == root.signing.intermediate_life
@@ -122,9 +123,8 @@ impl Ca<'_> {
 
     /// Has a root in Vault sign its successor, and checks the length of the chains.
     async fn cross_signed(&self, mut update: CaUpdate, has_intermediate: bool) -> Result<CaUpdate, ProviderError> {
-        let (Some(active), Some(successor)) = (self.store.authority(), &mut update.successor) else {
-            return Ok(update);
-        };
+        let Some(active) = self.store.authority() else { return Ok(update) };
+        let Some(successor) = &mut update.successor else { return Ok(update) };
         if uses_vault(self.store) && !update.forced {
             let signed = async {
                 Ok(self.vault.session(&stored(self.store)?).await?.cross_sign(active, &successor.root).await?)
@@ -155,7 +155,7 @@ impl Ca<'_> {
         let authority = Arc::new(Authority { key: key.private, ..signed });
         super::authority::issuer(&authority).or(Err(VaultError::Response("certificate")))?;
         let is_valid = root.is_valid_at(self.unix_ms) && authority.is_valid_at(self.unix_ms);
-        is_valid.then(|| Intermediate { root: root.id.clone(), authority }).ok_or(ProviderError::Date)
+        if is_valid { Ok(Intermediate { root: root.id.clone(), authority }) } else { Err(ProviderError::Date) }
     }
 
     fn delegation(&self, update: CaUpdate, provider: &VaultSettings, intermediate: Intermediate) -> MeshCommand {

@@ -64,7 +64,7 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
 pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<CaUpdate, RootError> {
     // A former secondary needs a root of its own, even with the same settings.
     let is_replaced = (forced && active.key.is_empty()) || !describes(settings, active)?;
-    let successor = is_replaced.then(|| successor(active, settings, forced, unix_ms)).transpose()?;
+    let successor = if is_replaced { Some(successor(active, settings, forced, unix_ms)?) } else { None };
     Ok(CaUpdate { signing: settings.signing.clone(), config: settings.written.clone(), forced, successor })
 }
 
@@ -78,7 +78,8 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
     })
 }
 
-/// A new root like one that is not valid, and so cannot sign it.
+/// Replaces an invalid root by one with the same settings. It is not cross-signed, since the old root cannot vouch for
+/// it.
 pub(crate) fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
     let signing = active.signing.clone();
     let key_kind = lictor_pki::key_kind(&active.certificate);

@@ -202,7 +202,7 @@ impl Session<'_> {
     /// Fails unless Vault still signs with this root.
     pub(crate) async fn confirm(&self, root: &Authority) -> Result<(), VaultError> {
         let is_same = self.stored_root(root.trust_domain).await?.is_some_and(|stored| stored.id == root.id);
-        is_same.then_some(()).ok_or_else(|| VaultError::OtherRoot(self.settings.root_path.clone()))
+        if is_same { Ok(()) } else { Err(VaultError::OtherRoot(self.settings.root_path.clone())) }
     }
 
     /// Only the key of `request` is used.

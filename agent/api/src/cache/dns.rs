@@ -71,7 +71,7 @@ impl From<RemoteRows> for DnsRows {
     }
 }
 
-/// The decisions of a [`lictor_dns::Source`], with the same methods.
+/// The logic of a [`lictor_dns::Source`], with the same methods, for the runtime and the simulator to delegate to.
 pub struct DnsLookup<'a, H> {
     host: &'a H,
     state: &'a State,
@@ -83,6 +83,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         Self { host, state, max_age }
     }
 
+    /// The rows of a scope if they are available without waiting; `Ok(None)` if they must be fetched.
     pub fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
@@ -94,7 +95,10 @@ impl<'a, H: Host> DnsLookup<'a, H> {
             return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
         }
         let age = view.age(now);
-        (view.caught_up && age <= max_age).then(|| self.own_rows(view, scope, age)).transpose()
+        if !view.caught_up || age > max_age {
+            return Ok(None);
+        }
+        self.own_rows(view, scope, age).map(Some)
     }
 
     pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
@@ -106,20 +110,14 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     }
 
     pub fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
-        Ok(remote::cached(self.host, self.state, (datacenter.to_owned(), scope.clone()), self.max_age)
-            .or(Err(NoDatacenter))?
-            .map(DnsRows::from))
+        let key = (datacenter.to_owned(), scope.clone());
+        let rows = remote::cached(self.host, self.state, key, self.max_age).or(Err(NoDatacenter))?;
+        Ok(rows.map(DnsRows::from))
     }
 
     pub async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
-        match Box::pin(remote::fetch(
-            self.host,
-            self.state.cache(),
-            (datacenter.to_owned(), scope.clone()),
-            self.max_age,
-        ))
-        .await
-        {
+        let key = (datacenter.to_owned(), scope.clone());
+        match Box::pin(remote::fetch(self.host, self.state.cache(), key, self.max_age)).await {
             Ok(rows) => Ok(Some(rows.into())),
             Err(WanError::Unknown) => Ok(None),
             Err(_) => Err(Unavailable),

@@ -22,7 +22,7 @@ use std::time::Duration;
 const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
 /// How long a server reuses the rows that it has fetched from the leader.
 const LEADER_ROWS_TTL: Duration = Duration::from_millis(250);
-/// Assumed for a server that has no quorum and reports no age. Only a `max_stale` that is meant as unlimited allows it.
+/// The age assumed for a server that has no quorum and reports none. Only a `max_stale` meant as unlimited accepts it.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Allowed age of the rows behind an answer.
@@ -75,8 +75,8 @@ impl ClientCache {
         })
     }
 
-    /// The scope to use instead of one of the mesh, until the servers are known to understand that. An earlier release
-    /// would end the whole subscription.
+    /// The plain service scope to request in place of a mesh scope, until the servers are known to support those. A
+    /// server of an earlier release would end the whole subscription.
     fn substitute(&self, scope: &Scope, now: Instant) -> Option<Scope> {
         let service = scope.mesh_service()?;
         let is_known = self.lock().has_mesh || self.lock().peek(scope, now).is_some();
@@ -108,7 +108,7 @@ impl ClientCache {
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         if let Some(substitute) = self.substitute(scope, host.now()) {
             let view = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
-            // A view that no server has sent says nothing about the feature level.
+            // Version 0 marks the placeholder for a missing name, which says nothing about the servers' feature level.
             if view.store.covers(scope) && view.version != 0 {
                 return Some(view);
             }
@@ -131,7 +131,8 @@ impl ClientCache {
         fetched.or(cached).filter(|view| view.age <= max_age && is_authorized(host, &self.lock(), view, ttl))
     }
 
-    /// Shares the result of a fetch that is running, and limits the rate of those for missing names.
+    /// Fetches a view, or shares the result of a running fetch, and limits the rate for missing names. The result is
+    /// written to `newest`, so that it survives when the caller's timeout cancels this future.
     async fn fetch_once<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
         let mut guard = self.begin(Fetch::View(scope.clone()));
         if let Err(running) = &mut guard
@@ -203,9 +204,15 @@ impl ClientCache {
         if matches!(update.content, Content::Rows { .. }) {
             self.lock().has_mesh = rows.feature_level() >= MESH_LEVEL;
         }
-        own_coordinate(host).into_iter().for_each(|own| rows.place(own));
+        if let Some(own) = own_coordinate(host) {
+            rows.place(own);
+        }
         let mut entries = self.lock();
-        entries.is_for(token).then(|| entries.admit(update, rows, host.now()))?
+        // The DNS token may have changed during the request.
+        if !entries.is_for(token) {
+            return None;
+        }
+        entries.admit(update, rows, host.now())
     }
 }
 
@@ -217,7 +224,7 @@ impl ClientCache {
         self.lock().peek(scope, host.now()).filter(|view| view.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
-    /// `None`: the rows are denied.
+    /// Fetches a view from the leader. `Ok(None)`: the rows are denied.
     #[doc(hidden)]
     pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, Failed> {
         let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
@@ -225,7 +232,10 @@ impl ClientCache {
         let request =
             ViewRequest { sent: host.now().0, scope: scope.clone(), token: token.clone(), max_age: Duration::ZERO };
         let (update, rows) = request_view(host, leader, request).await?;
-        update.stamp.age.is_zero().then(|| self.admit(host, &token, update, rows)).ok_or(Failed::Lost)
+        if !update.stamp.age.is_zero() {
+            return Err(Failed::Lost);
+        }
+        Ok(self.admit(host, &token, update, rows))
     }
 }
 

@@ -17,7 +17,7 @@ use serde::de::IgnoredAny;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-/// How long the absence of a name is believed without a subscription.
+/// How long a negative result is cached without a subscription.
 pub(super) const MISSING_TTL: Duration = Duration::from_secs(1);
 /// Maximum time that a query waits for its turn.
 const DELAY_MAX: Duration = Duration::from_secs(1);
@@ -26,8 +26,11 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 pub(super) enum Admission {
     /// Fetch it, and refund the charge if it exists.
     Charged,
+    /// Fetch it without a charge.
     Exists,
+    /// Answer that it does not exist, without a fetch.
     Missing,
+    /// The rate limit is exceeded.
     Refused,
 }
 

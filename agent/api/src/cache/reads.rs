@@ -91,8 +91,8 @@ fn permissions<H: Host>(host: &H, token: &str) -> Option<May> {
     caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
 }
 
-/// Whether a cached response knows more than that of a server which is cut off: from its leader, or from the datacenter
-/// to which a prepared query has failed over.
+/// Whether a cached response is better than that of a partitioned server: it has a higher index, or it comes from a
+/// failover datacenter that the server could not reach.
 fn supersedes(cached: &Reply, reply: &Reply) -> bool {
     let is_from = |datacenters: &str| {
         let result = serde_json::from_slice::<serde_json::Value>(&cached.body);
@@ -128,7 +128,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             source: call.source.filter(|_| route == EXECUTE || call.params.get("near") == Some("_ip")),
         };
         let limits = AgeLimits::of(call).ok()?;
-        // A later stale read must not go back behind what another read has shown.
+        // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
+        // shown.
         (limits.allows_cache() || entries(host)?.has_response(&key)).then_some(Self { host, request, key, limits })
     }
 
@@ -143,7 +144,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
                 host.want(scope);
             }
-            return Some(self.evaluate(read, &rows.filter(|rows| rows.age < limits.normal())?, true));
+            let rows = rows.filter(|rows| rows.age < limits.normal())?;
+            return Some(self.evaluate(read, &rows, true));
         }
         if !limits.is_cached {
             return None;
@@ -161,7 +163,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         is_current.then(|| self.with_age(reply, age, refresh != Some(Refresh::Failing)))
     }
 
-    /// Random names are rarely repeated, and too many of them would restart the subscription of the real ones.
+    /// Limits subscriptions to names that are seen for the first time. They may be random, and too many of those would
+    /// restart the subscription of the real ones.
     fn may_subscribe(&self, scope: &Scope) -> bool {
         entries(self.host).is_none_or(|mut entries| {
             entries.has_response(&self.key)
@@ -197,7 +200,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             entries.start_refresh(&self.key, self.host.now());
         }
         let is_cut_off = meta.is_outdated() || (reply.header(MISSING).is_some() && self.limits.allows_cache());
-        match is_cut_off.then(|| self.last()).flatten().filter(|last| supersedes(last, &reply)) {
+        let last = if is_cut_off { self.last() } else { None };
+        match last.filter(|last| supersedes(last, &reply)) {
             Some(last) => last,
             None if !self.limits.is_cached => reply,
             None if meta.is_outdated() => self.with_age(reply, meta.age, true),
@@ -235,7 +239,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         }
     }
 
-    /// Such a read updates the whole response, with which a sidecar can start during an outage.
+    /// Whether the read requests only changes. They are merged into the whole cached response, with which a sidecar can
+    /// start during an outage.
     fn wants_changes(&self) -> bool {
         self.request.call.params.get(buckets::PARAMETER).is_some_and(|tags| !tags.is_empty())
     }
@@ -248,7 +253,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         Some(Cow::Owned(Reply { body: buckets::merge(&cached.body, &reply.body)?.into(), ..reply.clone() }))
     }
 
-    /// By `acl.token_ttl`. With the TTL of roles, which is 0, every read would cost a second request.
+    /// Whether the token was confirmed within `acl.token_ttl`. The TTL of roles is ignored: at 0, it would cost every
+    /// read a second request.
     fn has_recent_permissions(&self) -> bool {
         let speakers = self.host.speakers();
         let confirmed = speakers.confirmed(&self.request.secret);
@@ -298,10 +304,11 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             }))) => (service, Scope::Connect),
             _ => return None,
         };
-        // A view lacks the coordinates of other nodes.
-        let scope =
-            (!request.call.params.has("near") && name.len() <= NAME_MAX).then(|| scope(folded(name).into_owned()))?;
-        Some((scope, read))
+        // A view lacks the coordinates of other nodes, which `?near` needs.
+        if request.call.params.has("near") || name.len() > NAME_MAX {
+            return None;
+        }
+        Some((scope(folded(name).into_owned()), read))
     }
 
     fn evaluate(&self, read: Read, rows: &CachedRows, known_leader: bool) -> Reply {

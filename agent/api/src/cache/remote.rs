@@ -1,7 +1,7 @@
 //! The rows behind DNS names of other datacenters, and behind prepared queries that fail over.
 //!
-//! Each query starts a fetch or shares the running one, which a background task completes. The last rows are used while a
-//! slow link delivers new ones, and at a client agent also while their datacenter is away.
+//! Each query starts a fetch or shares the running one, which a background task completes. The last rows are served
+//! while a slow link delivers new ones, and at a client agent also while their datacenter is unreachable.
 
 use super::missing::{self, Admission, MISSING_TTL};
 use crate::host::{Host, sleep, unless};
@@ -43,7 +43,7 @@ fn may_be_federated<H: Host>(host: &H) -> bool {
 /// Rows that need no request. `Ok(None)`: they must be [fetched](fetch).
 ///
 /// # Errors
-/// [`WanError::Unknown`] if there surely is no such datacenter. This one counts as such while there is no other.
+/// [`WanError::Unknown`] if there certainly is no such datacenter. Without federation, that includes the local one.
 pub(super) fn cached<H: Host>(
     host: &H,
     state: &State,
@@ -65,9 +65,10 @@ pub(super) fn cached<H: Host>(
     let usable = cached.filter(|(rows, age)| {
         let ttl = if row_count(&rows.store) == 0 { MISSING_TTL } else { Duration::ZERO };
         let is_refreshing = state.cache().lock().remote_fetches.is_running(&key);
-        rows.age_after(*age) < max_age && *age < if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl }
+        let ttl = if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl };
+        rows.age_after(*age) < max_age && *age < ttl
     });
-    is_known.then(|| usable.map(|(rows, _)| rows)).ok_or(WanError::Unknown)
+    if is_known { Ok(usable.map(|(rows, _)| rows)) } else { Err(WanError::Unknown) }
 }
 
 /// The rows that the token for DNS may see, at most `max_age` old.
@@ -93,7 +94,7 @@ pub(super) async fn fetch<H: Host>(
     let stale =
         last.filter(|(rows, age)| may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0);
     let timeout = match &stale {
-        // Leaves half of the link's time to others.
+        // No new fetch yet, so that this view occupies a slow link at most half of the time.
         Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
             return Ok(RemoteRows { is_stale: true, ..rows.clone() });
         }
@@ -134,12 +135,13 @@ async fn shared_result<H: Host>(
     }
 }
 
-/// Carries out a fetch, however long its queries wait.
+/// Runs a fetch to its end, even if the queries that wait for it give up.
 pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
     let token = cache.token(host);
     let mut result = request(host, &fetch, &token, fetch.max_age).await;
     let last = cache.lock().remote(&fetch.key, host.now()).filter(|(rows, age)| rows.age_after(*age) <= fetch.max_age);
-    if let (Ok(rows), Some((last, age))) = (&mut result, &last)
+    if let Ok(rows) = &mut result
+        && let Some((last, age)) = &last
         && rows.equals(last)
     {
         // A server that is cut off must not make them older.
@@ -170,9 +172,10 @@ async fn request<H: Host>(
 ) -> Result<RemoteRows, WanError> {
     let (datacenter, scope) = &fetch.key;
     let request = PartRequest { scope: scope.clone(), token: token.to_owned(), max_age };
-    let part = match host.facts().config.server {
-        true => rows::part(host, datacenter, request).await,
-        false => relayed(host, datacenter, request).await,
+    let part = if host.facts().config.server {
+        rows::part(host, datacenter, request).await
+    } else {
+        relayed(host, datacenter, request).await
     };
     match part {
         Ok(Part { datacenter, rows, age }) => Ok(RemoteRows {

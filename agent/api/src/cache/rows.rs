@@ -1,4 +1,4 @@
-//! How an agent gets a part of the catalog for itself: for anti-entropy and for DNS.
+//! Fetches rows of the catalog for the agent's own use, without the client cache: for anti-entropy and alias checks.
 
 use crate::acl::{May, Stranger};
 use crate::authorize::{self, Filtered};
@@ -17,11 +17,11 @@ use std::time::Duration;
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers asked for one part.
 const SERVERS_MAX: usize = 3;
-/// Pauses between the attempts of one fetch. Servers that have just started need a moment.
+/// The backoff between the attempts of one fetch. Servers that have just started need a moment.
 const PAUSES_MS: [u64; 6] = [50, 100, 200, 400, 800, 1600];
 
-/// A part of the catalog as far as this token may see it, from this server's view or from another server; `None` if no
-/// server can send it now. `current`: another server is to hold all that was committed before.
+/// The rows of a scope that a token may see, from this server's view or from a server; `None` if none can send them
+/// now. With `current`, the remote server first confirms its state with a quorum.
 pub async fn part<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) -> Option<Store> {
     let asked = AskedPart { scope: scope.clone(), known: None, token: token.to_owned(), current };
     if host.facts().config.server {
@@ -31,7 +31,7 @@ pub async fn part<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) 
     fetched(host, &asked).await.flatten()
 }
 
-/// What this token may see of a part of this server's view.
+/// The rows of a scope in this server's view that a token may see.
 pub fn seen<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, Stranger> {
     filtered(host, view, scope, token).map(Filtered::into_inner)
 }
@@ -52,7 +52,7 @@ pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
     Filtered::rows(&view.store, &Scope::Node(node.to_owned()), &may)
 }
 
-/// Asks servers for a part; `None` inside if it is the one that is known.
+/// Requests rows from the servers. `Some(None)`: they still have the known fingerprint.
 async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> {
     for server in servers_from_subscription(host).into_iter().take(SERVERS_MAX) {
         if let Ok(part) = host.fetch(server, asked, PART_TIMEOUT).await {
@@ -62,7 +62,7 @@ async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> 
     None
 }
 
-/// The catalog's rows of this node, unless they are those that are known.
+/// One attempt to get this node's rows in the catalog, or to confirm that they are unchanged.
 async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
     if follows_log(host) {
         let view = current(host, host.now() + PART_TIMEOUT).await.ok()?;
@@ -72,8 +72,8 @@ async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
     Some(part.map_or(Fetched::Unchanged, |part| Fetched::Rows(Box::new(part))))
 }
 
-/// The catalog's rows of this node. Never from a cache or a server that lags: anti-entropy would take an old state for
-/// the current one. `held` is called after each failed attempt.
+/// This node's rows in the catalog. They never come from a cache or a lagging server, since anti-entropy would take an
+/// old state for the current one. `on_retry` is called before each retry.
 pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, held: impl Fn() + Sync) -> Option<Fetched> {
     let scope = Scope::Node(host.facts().node_name.to_string());
     let asked = AskedPart { scope, known, token: host.speakers().credential(&Credential::Agent), current: true };
@@ -89,7 +89,7 @@ pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, held: impl Fn() + S
     changed(host, &asked).await
 }
 
-/// The status of an alias of a node, or of a service there, as far as the check's token may see them.
+/// The status of an alias check of a node, or of a service on it, as far as the check's token may see them.
 pub async fn aliased<H: Host>(host: &H, (node, service): (&str, &str), token: Secret) -> Outcome {
     let token = host.speakers().credential(&Credential::Given(token));
     let Some(part) = part(host, &Scope::Node(node.to_owned()), &token, false).await else {
@@ -102,7 +102,7 @@ pub async fn aliased<H: Host>(host: &H, (node, service): (&str, &str), token: Se
     if !service.is_empty() && part.service(node, service).is_none() {
         return lost(format!("Service {service} could not be found on node {node}"));
     }
-    // Other aliases say nothing of their own, and may follow this one.
+    // Other alias checks are ignored: they have no status of their own, and could form a cycle with this one.
     let of_it = |of: &str| of.is_empty() || folded(of) == folded(service);
     let followed = part
         .checks_of(node)

@@ -113,7 +113,7 @@ pub async fn subscription<H: ClusterMember>(
 ) {
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
-    // The state for which a heartbeat has waited for the hub, unless a watch came later.
+    // The index for which the last heartbeat has waited at the hub's barrier. A new watch resets it.
     let mut settled = None;
     while pending.len().max(watches.len()) <= WATCHES_MAX {
         let event = match select(pending.next(), pin!(stream.receive())).await {
@@ -128,9 +128,13 @@ pub async fn subscription<H: ClusterMember>(
                 let response = match request {
                     Request::Watch { sent, view, min_index } => {
                         settled = None;
-                        watches.insert(view.scope.clone(), handle).iter().for_each(AbortHandle::abort);
+                        if let Some(replaced) = watches.insert(view.scope.clone(), handle) {
+                            replaced.abort();
+                        }
                         Either::Left(async move {
-                            host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
+                            if !host.reach(min_index, host.now() + REEVALUATE).await {
+                                return None;
+                            }
                             Some((sent, next_change(host, &view, token, format).await?))
                         })
                     }
@@ -146,7 +150,7 @@ pub async fn subscription<H: ClusterMember>(
             Either::Left(first) => {
                 let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
                 let Some(mut ready) = ready.flatten().collect::<Option<Vec<(u64, Response)>>>() else { return };
-                // A heartbeat vouches for the watches that are still open, so it must not overtake their updates.
+                // A heartbeat confirms that the open watches are unchanged, so it must be sent after their updates.
                 ready.sort_by_key(|(_, response)| response.content == Content::Unchanged);
                 for (request, mut response) in ready {
                     if response.content == Content::Unchanged {
@@ -164,7 +168,9 @@ pub async fn subscription<H: ClusterMember>(
 
 /// The response to a heartbeat. `None`: this server cannot serve it.
 async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool) -> Option<Response> {
-    view.caught_up.then_some(())?;
+    if !view.caught_up {
+        return None;
+    }
     if !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;

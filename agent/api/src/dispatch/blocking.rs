@@ -1,7 +1,7 @@
-//! Keeps a blocking query at a server that receives changes.
+//! Runs a blocking query at a server whose state is current, and moves it when that is no longer so.
 //!
-//! A query that needs the leader follows the leadership. A stale one leaves a server whose view is outdated: for the
-//! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
+//! A query that needs the leader is forwarded to each new leader. A stale query leaves a server whose view is outdated:
+//! it goes to the leader if one is known, and otherwise back to its sender. There it waits for its remaining time.
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
 use crate::forward::{
@@ -15,8 +15,8 @@ use lictor_core::view::View;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a query waits for a server to reach its index before the leader is asked. It also limits the rate of a client
-/// that repeats an index which this cluster never gave.
+/// How long a query waits for this server to reach its index before the leader is consulted. This also limits the
+/// request rate of a client that keeps sending an index which this cluster never returned.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Waits until this server has the state that the client has seen. `Ok(false)`: the leader lacks it too, so the index is
@@ -49,7 +49,8 @@ pub(super) async fn wait<H: Host>(
 ) -> Result<Found, Attempt<Reply>> {
     let until = request.begun + blocking.wait + host.rng().span(blocking.wait / 16);
     let replicated = matches!(read.subject, Subject::Catalog(_));
-    // This server's own client is told once that the leader is lost. If it repeats the query, it wants to wait here.
+    // A direct client gets one early response when the leader is lost. If the view is already outdated when its query
+    // arrives, the client has retried, and waits here.
     let stays = request.hops == 0 && host.view().is_outdated(host.now());
     loop {
         let ahead = host.view().leader_ahead(host.now()).filter(|_| replicated);
@@ -65,10 +66,12 @@ pub(super) async fn wait<H: Host>(
         let now = host.now();
         let has_fallen = found.index < blocking.min_index && blocking.min_index < found.view.store.restore_index();
         if has_fallen && now < request.begun + CATCH_UP_TIMEOUT {
-            // A client that does not lower its index would spin. The lease in this result will have ended by then.
+            // A restore has lowered the index, and a client that keeps its old one would retry in a tight loop.
+            // Evaluate again after the delay, because the lease in this result will have expired by then.
             sleep(host, (request.begun + CATCH_UP_TIMEOUT).since(now)).await;
             continue;
         }
+        // The hub ends waits early, without a change, when this server's view is outdated.
         let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
             if released && (stays || found.view.leader_ahead(now).is_some() || regains_leader(host, request).await) {
@@ -87,8 +90,8 @@ pub(super) async fn wait<H: Host>(
     }
 }
 
-/// Whether this server is current or knows a leader. One that was paused needs a moment, and its own client has no other
-/// server to try.
+/// Whether this server is current or knows a leader. A process that was suspended needs a moment to find one, so this
+/// waits for a direct client, which has no other server to try.
 async fn regains_leader<H: Host>(host: &H, request: &RequestContext<'_>) -> bool {
     let has_leader = || !host.view().is_outdated(host.now()) || host.view().leader_ahead(host.now()).is_some();
     if request.hops == 0 && !has_leader() {
@@ -135,7 +138,8 @@ async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Att
     if read.consistency != Consistency::Stale {
         still_leads(&found.view).map_err(Attempt::Unserved)?;
     }
-    // The hub gets a view before readers do: the client's next read must not show an older one.
+    // The hub receives a view before it is published. Wait for that, or the client's next read could see an older
+    // state.
     host.reach(found.view.applied, until).await;
     Ok(Some(found))
 }

@@ -66,7 +66,7 @@ pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
             state.findings().is_confirmed = true;
             return Attempt::Done(Reply::empty(200));
         }
-        // The task looks again before it imports.
+        // The leader's task checks the blockers again before it imports.
         (.., Some((bridge, Phase::Running))) => match state.findings().blockers.as_deref() {
             Some([]) | None => Ok(bridge.enter(Phase::Holding)),
             Some(blockers) => Err(BridgeError::Blocked(blockers.join("; "))),
@@ -117,9 +117,10 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
         let consul = Consul::new(host, one).ok_or(BridgeError::NotRunning)?;
         let failed = |error| BridgeError::Consul(lictor_base::redact::url(&address), error);
         consul.verify_access().await.map_err(failed)?;
-        // A client agent filters its members by cached permissions.
-        let agent = &consul.get("agent/self", 0).await.map_err(failed)?.0["Config"];
-        let leader = consul.get("status/leader", 0).await.map_err(failed)?.0;
+        // The address must be a server's: a client agent filters its member list by cached permissions.
+        let (agent, _) = consul.get("agent/self", 0).await.map_err(failed)?;
+        let agent = &agent["Config"];
+        let (leader, _) = consul.get("status/leader", 0).await.map_err(failed)?;
         let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
         if agent["Server"] != true || agent["Datacenter"] != *config.datacenter || is_own {
             return Err(BridgeError::NoServer(lictor_base::redact::url(&address), config.datacenter.clone()));

@@ -10,6 +10,7 @@ use crate::wan;
 use lictor_catalog::{Command, Store};
 use lictor_config::signing::CaSettings;
 
+/// The CA as `store` has it; `None` if this host has no client for Vault.
 pub(crate) fn of<'a, H: Host>(host: &'a H, store: &'a Store) -> Option<Ca<'a>> {
     let config = &host.facts().config;
     Some(Ca {
@@ -38,7 +39,7 @@ pub(super) async fn configure<H: Host>(
     };
     // The caller's token may have been deleted during the wait.
     match authorize::route(host, host.view(), request).await {
-        Ok((caller, _)) => write(host, command, Grant::Token, WriteAnswer::Empty, (&caller, request)).await,
+        Ok((caller, _)) => write(host, command, Grant::Token, WriteAnswer::Empty, &caller, request).await,
         Err(ended) => ended,
     }
 }

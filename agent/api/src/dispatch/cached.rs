@@ -11,9 +11,9 @@ use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
 use std::time::Duration;
 
-/// How long the servers may take while the cache has a response.
+/// How long to wait for the servers before a cached response is served instead.
 const FALLBACK_TIMEOUT: Duration = Duration::from_millis(3500);
-/// The slowest link on which a large response still arrives in that time, in bytes per second.
+/// The timeout is extended so that a large response can arrive at this rate, in bytes per second.
 const RATE_MIN: usize = 100_000;
 /// How often a blocking query that waits on the cache tries the servers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,7 +41,9 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
             return Attempt::Done(reply);
         }
         let timeout = async {
-            match wait.is_none().then(|| read.fallback_size()).flatten() {
+            // A blocking query is expected to be slow, so it has no such timeout.
+            let fallback_size = if wait.is_none() { read.fallback_size() } else { None };
+            match fallback_size {
                 Some(size) => Box::pin(fallback_timeout(host, &request.secret, size)).await,
                 None => std::future::pending().await,
             }
@@ -63,7 +65,8 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
     }
 }
 
-/// Checks the token meanwhile: this datacenter's servers may work while another one is slow.
+/// Completes when a cached response of this size should be served. Meanwhile it resolves the token again: the local
+/// servers may be working, and only another datacenter slow.
 async fn fallback_timeout<H: Host>(host: &H, token: &str, size: usize) {
     let deadline = host.now() + FALLBACK_TIMEOUT + Duration::from_secs((size / RATE_MIN) as u64);
     let rest = || sleep(host, deadline.since(host.now()));
@@ -72,7 +75,7 @@ async fn fallback_timeout<H: Host>(host: &H, token: &str, size: usize) {
     rest().await;
 }
 
-/// Gets a response from the servers, and caches it. Without a leader, any server's state serves `?cached`.
+/// Gets a response from the servers and caches it. Without a leader, a `?cached` read is retried as a stale read.
 pub(crate) async fn revalidate<H: Host>(
     host: &H,
     request: &RequestContext<'_>,

@@ -1,4 +1,4 @@
-//! Forwards a client agent's request, and decides when the response of a server that is cut off applies.
+//! Forwards a client agent's request, and decides whether to trust the response of a server that has lost its leader.
 
 use crate::call::Reply;
 use crate::forward::{RequestContext, Wait, pass_to, servers, servers_from_leader, try_each};
@@ -17,7 +17,8 @@ use std::sync::{Mutex, OnceLock};
 const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token within acl.token_ttl, and \
                            acl.down_policy is deny; try again when the cluster has a leader";
 
-/// Adds this server's age to a refusal, if it may be cut off and so lack a new token or rule.
+/// Adds the age of this server's state to a refusal if the server may be partitioned, and so may lack a new token or
+/// rule.
 pub(super) fn with_age<H: Host>(host: &H, reply: Reply) -> Reply {
     if !host.speakers().enabled() || !ResponseMeta::of(&reply).is_refusal() {
         return reply;
@@ -45,9 +46,10 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     }
 }
 
-/// Forwards a request to one server after the other. The refusal of one that is cut off counts only if no other has a
-/// newer state.
+/// Tries the servers in turn. A refusal from a partitioned server is returned only if no other server has a newer
+/// state.
 async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    // Locks, because the closure is `Fn` and its future must be `Send`. The attempts do not run concurrently.
     let refusal = &Mutex::new(None);
     let unreached = &OnceLock::new();
     let ask = |server| async move {
@@ -71,17 +73,20 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
         }
         Err(Failed::NotSent)
     };
-    // A follower moves a blocking query on after an election. This agent would notice a silent leader much later.
+    // Blocking queries go to any server: a follower forwards them to the new leader after an election, whereas this
+    // agent would take much longer to notice a silent leader.
     let any_server =
         request.call.params.has("stale") || request.call.params.has("max_stale") || Wait::of(host, request).is_some();
     let local = || if any_server { servers(host) } else { servers_from_leader(host) };
     let asked =
         try_each(wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), ask).await;
     let is_stale = request.call.params.has("stale");
-    // A server without a leader also hands a stale blocking query back, after it has accepted the token.
+    // A server without a leader also returns a stale blocking query unserved, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, request).is_some();
     let refusal = lock(refusal).take();
-    if let (Ok(Attempt::Unserved(_)) | Err(_), Some(reply)) = (&asked, unreached.get()) {
+    if matches!(asked, Ok(Attempt::Unserved(_)) | Err(_))
+        && let Some(reply) = unreached.get()
+    {
         return Attempt::Done(reply.clone());
     }
     match (asked, refusal) {

@@ -28,7 +28,7 @@ const DEFAULT_POLICY: &str = "x-lictor-default-intention-policy";
 const MATCH: &str = "/v1/connect/intentions/match";
 /// How long a read waits for the leader, and then for any server.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before central defaults are read again after a failure.
+/// The delay before central defaults are read again after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn respond<H: Host>(
@@ -81,7 +81,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
-/// A request of its own, with the client's token. Boxed, because it is made while a request is served.
+/// Makes an internal request with the client's token. Boxed, because it recurses into `dispatch::serve`.
 fn get<'a, H: Host>(
     host: &'a H,
     request: &RequestContext<'_>,
@@ -127,7 +127,9 @@ async fn authorization<H: Host>(
 /// The request for the central defaults of a proxy.
 fn defaults_request(service: &Service, proxy: &Proxy) -> (String, Params) {
     let mut params = Params::default();
-    proxy.upstream_services().for_each(|name| params.push("upstream", name));
+    for name in proxy.upstream_services() {
+        params.push("upstream", name);
+    }
     let subject = utf8_percent_encode(proxy.subject(&service.name), NON_ALPHANUMERIC);
     (format!("/v1/internal/central-defaults/{subject}"), params)
 }
@@ -185,7 +187,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
     }
 }
 
-/// Waits until the registration or the defaults change. Returns the new defaults, if it was they.
+/// Waits until the registration or the central defaults change. Returns the response with the defaults if they did.
 async fn next_change<H: Host>(
     host: &H,
     request: &RequestContext<'_>,

@@ -1,7 +1,7 @@
-//! Passes a request to Consul, with its caller's token, while its data has its home there.
+//! Forwards a request to Consul, with the caller's token, while Consul still owns the data.
 //!
-//! A response counts only if a quorum confirms afterwards that the import has not begun. So the imported snapshot has every
-//! acknowledged write, however late a server learns of the import.
+//! A response is returned only if a quorum confirms afterwards that the import has not begun. The imported snapshot
+//! therefore has every acknowledged write, however late a server learns of the import.
 
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT, escape};
@@ -19,15 +19,17 @@ use std::time::Duration;
 const SEQUENCER: &str = "/v1/lock/sequencer/";
 const CATALOG: &str = "/v1/catalog/";
 const CA: &str = "/v1/connect/ca/configuration";
-/// Routes whose data has no copy here, and those of which only the writes go to Consul.
+/// Routes whose data has no local copy: both reads and writes go to Consul.
 const REMOTE: [&str; 6] =
     ["/v1/kv/", "/v1/session/", "/v1/txn", SEQUENCER, "/v1/acl/auth-method", "/v1/acl/binding-rule"];
+/// Routes whose data is copied here: only writes go to Consul.
 const COPIED: [&str; 4] = ["/v1/acl/", "/v1/config", "/v1/connect/intentions", "/v1/query"];
 /// How long a request waits for the import.
 const HOLD_MAX: Duration = Duration::from_secs(45);
-/// How often a waiting query looks whether the home has changed.
+/// How often a waiting query checks whether Consul still owns the data.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a new session looks for the mirror of its node, which waits until Consul has missed the former agent.
+/// How many times the creation of a session polls for the mirror of its node. The mirror appears only once Consul has
+/// noticed that the former agent is gone.
 const MIRROR_POLLS: u32 = 30;
 const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
@@ -40,7 +42,7 @@ fn phase(store: &Store) -> Option<Phase> {
     store.bridge().map(|bridge| bridge.phase())
 }
 
-/// `None` if the data has its home here.
+/// `None` if this cluster owns the data.
 pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Attempt<Reply>> {
     let failed = |text: &str| Some(Attempt::Done(Reply::text(500, text)));
     let is_read = request.route.only_reads();
@@ -80,7 +82,7 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
             Ok(_) if is_read => continue,
             Ok(_) | Err(_) => return Some(Attempt::Lost),
         }
-        // So that its caller reads its own write.
+        // Wait for the local copy, so that the caller reads its own write.
         if let Some(before) = before.filter(|_| reply.status == 200) {
             await_store(host, COPY_TIMEOUT, |store| copies_version(store) != before).await;
         }
@@ -94,6 +96,7 @@ fn is_for_own_node<H: Host>(host: &H, call: &Call) -> bool {
     is_member && host.view().store.node(&node).is_some_and(|node| !node.is_mirror())
 }
 
+/// A value that changes whenever the rows copied from Consul do.
 fn copies_version(store: &Store) -> impl PartialEq + use<> {
     (store.shared_index(), store.sizes().prepared, store.prepared_queries().map(|query| query.modify_index).max())
 }

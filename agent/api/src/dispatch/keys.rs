@@ -1,7 +1,7 @@
 //! The gossip keys of all datacenters.
 //!
-//! Each datacenter changes its keys atomically, but not all together. So a change begins only if every member everywhere
-//! could make it: servers that seal with a key that others lack would split the WAN pool.
+//! A change is atomic within a datacenter, but not across them. So it begins only if every member everywhere could
+//! apply it: servers that encrypt with a key that others lack would split the WAN pool.
 
 use crate::authorize;
 use crate::call::{Act, Reply};
@@ -29,7 +29,9 @@ pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     };
     let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
     if order != KeyOrder::List {
-        pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()).for_each(|holder| try_out(&order, holder));
+        for holder in pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()) {
+            try_out(&order, holder);
+        }
         if pools.iter().all(Pool::is_complete) {
             pools = everywhere(host, &datacenters, &order, &request.secret).await;
         }
@@ -37,7 +39,7 @@ pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, request.call))
 }
 
-/// Replaces a member's keys by the reason for which it would refuse an order.
+/// If a member would refuse the operation, replaces its keys with the reason.
 fn try_out(order: &KeyOrder, holder: &mut Holder) {
     let refusal = match &holder.keys {
         Ok(keys) => order.check(keys).err(),
@@ -48,15 +50,14 @@ fn try_out(order: &KeyOrder, holder: &mut Holder) {
     }
 }
 
-/// This datacenter comes first.
+/// Runs the operation in all of these datacenters concurrently. The results are in the same order.
 async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
     let pool = async |datacenter: &String| {
-        let members = match *datacenter == host.facts().config.datacenter {
-            true => here(host, order.clone()).await,
-            false => {
-                let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
-                request(host, datacenter, keys, CALL_TIMEOUT).await
-            }
+        let members = if *datacenter == host.facts().config.datacenter {
+            here(host, order.clone()).await
+        } else {
+            let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
+            request(host, datacenter, keys, CALL_TIMEOUT).await
         };
         let holder = |Keys { name, is_server, keys }| Holder { name: name.into(), is_server, keys };
         let holders = members.map(|members: Vec<Keys>| members.into_iter().map(holder).collect());

@@ -1,7 +1,7 @@
 //! Reads of a service's certificate. Its private key is generated here, and leaves the agent only in the response.
 //!
-//! A certificate is cached until two thirds of its lifetime have passed, its dates say that it is due, or the CA is written. One
-//! watch of the roots serves all of them: any token may read the roots.
+//! A certificate is cached until two thirds of its lifetime have passed, by the boot clock or by its dates, or until
+//! the CA changes. One watch of the roots serves all certificates, since any token may read the roots.
 
 use super::serve;
 use crate::ca::authority::Key;
@@ -27,9 +27,10 @@ const WAIT: &str = "50s";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 /// The renewals after a write to the CA are spread over this time, so that they do not all reach the leader at once.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(5);
-/// How often a waiting read looks at the date, which can jump.
+/// How often a waiting read checks the wall clock, which can jump.
 const DATE_INTERVAL: Duration = Duration::from_secs(3);
-/// Short, as a gateway's cached certificate also serves without servers.
+/// How long to wait for a gateway's config entry. Short, because its cached certificate must be served without servers
+/// too.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A host that generates private keys. The simulator does so without cryptography.

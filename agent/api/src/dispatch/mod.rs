@@ -1,4 +1,5 @@
-//! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
+//! Handles a request: finds its route, and executes the handler's plan here or forwards the request to a server that
+//! can.
 
 mod blocking;
 mod bridge;
@@ -41,7 +42,7 @@ const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
 const BATCHED_RESULT_MAX: usize = 1 << 20;
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
-/// Whether the client of a call may use its route now.
+/// Whether the client of a request is authorized for its route now.
 pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
     let request = RequestContext::new(host, call, route, rest);
@@ -76,27 +77,31 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
     }
 }
 
-/// A `?cached` read as `http_config.use_cache` changes it.
+/// The request without `?cached`, if it has that and `http_config.use_cache` is off.
 fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
-    (!host.state()?.options().use_cache() && call.params.has("cached"))
-        .then(|| Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
+    if host.state()?.options().use_cache() || !call.params.has("cached") {
+        return None;
+    }
+    Some(Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
 }
 
-/// A default read of the catalog as `discovery_max_stale` changes it.
+/// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
 fn with_discovery_max_stale<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
     let max = Some(host.state()?.options().discovery_max_stale()).filter(|max| !max.is_zero())?;
     let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| call.path.starts_with(prefix));
     let has_mode = ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
-    (call.method == Method::Get && is_discovery && !has_mode && call.path != troubles::PATH).then(|| {
-        let mut call = Box::new(call.clone());
-        call.params.push("max_stale", format_duration(max));
-        call
-    })
+    if call.method != Method::Get || !is_discovery || has_mode || call.path == troubles::PATH {
+        return None;
+    }
+    let mut call = Box::new(call.clone());
+    call.params.push("max_stale", format_duration(max));
+    Some(call)
 }
 
 /// Responds to a request that another agent forwarded.
 pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, batched: bool) -> Answered {
     let Forwarded { call, hops, budget_ms } = forwarded;
+    // A blocking query would hold up its batch.
     if batched && call.params.has("index") {
         return Answered::Unserved(Unserved::Busy);
     }
@@ -133,7 +138,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
         return Answered::Reply(refusal);
     }
     match dispatch(host, &request).await {
-        // Its size was underestimated, or it came from the leader.
+        // Too large for a batch: the size was underestimated, or the response came from the leader.
         Ok(reply) if batched && request.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
             Answered::Unserved(Unserved::Busy)
         }
@@ -144,7 +149,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
 
 /// The agent that the client called applies the configurable limits, and may have higher ones than this server.
 fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
-    // Errors quote a transaction's keys at several times their size.
+    // Large transactions need a token, because error messages quote their keys at several times their size.
     let has_access = || {
         let caller = authorize::identify_here(host, &host.view(), call.secret());
         host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Who::Anonymous)
@@ -154,6 +159,7 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
         || (body == Body::Transaction && call.body.len() <= FORWARDED_TRANSACTION_MAX && has_access())
 }
 
+/// Attempts a request, with retries, until it is served or given up.
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
     let ended =
@@ -166,6 +172,8 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     Ok(composite::with_default_policy(host, request, reply))
 }
 
+/// One attempt: forwards the request if it belongs elsewhere, and otherwise authorizes it, runs its handler and
+/// executes the plan.
 async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     if let Some(destination) = wan::destination(host, request) {
         return Box::pin(wan::forward(host, request, destination)).await;
@@ -192,10 +200,8 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         let now = host.now();
         let unix_ms = host.unix_ms();
         let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
-        composite::with_options(
-            host,
-            (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer),
-        )
+        let plan = (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer);
+        composite::with_options(host, plan)
     };
     match place(&plan, &view) {
         Placement::Here => {}
@@ -205,12 +211,12 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
     match plan {
         Plan::Answer(reply) => Attempt::Done(reply),
         Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
-        Plan::Read(read) => self::read(host, view, read, (&caller, request)).await,
-        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&caller, request)).await,
-        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&caller, request)).await,
-        // On the heap, so that this rare case does not make every waiting query larger.
-        Plan::Act(one) => Box::pin(act(host, vec![one], (&caller, request))).await,
-        Plan::Acts(acts) => Box::pin(act(host, acts, (&caller, request))).await,
+        Plan::Read(read) => self::read(host, view, read, &caller, request).await,
+        Plan::Write(command, how) => write(host, command, Grant::Token, how, &caller, request).await,
+        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, &caller, request).await,
+        // Boxed, so that this rare case does not make every waiting query larger.
+        Plan::Act(action) => Box::pin(act(host, vec![action], &caller, request)).await,
+        Plan::Acts(acts) => Box::pin(act(host, acts, &caller, request)).await,
         Plan::Composite(plan) => {
             // A waiting query must not keep an old catalog in memory.
             drop(view);

@@ -16,7 +16,7 @@ pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
     local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
 }
 
-/// `node`: the caller's, if the server port has confirmed it.
+/// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
 pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
     let view = host.view();
     let Some(state) = host.state().filter(|_| view.leading && view.caught_up) else { return Response::NotLeader };
@@ -28,7 +28,7 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
     tally.set_epoch(view.epoch);
     match caller {
         Ok(caller) => tally.receive(&node.into(), &caller.may, report, host.now()),
-        // Its successor may know the token.
+        // This server may have been deposed, and the new leader may know the token.
         Err(_) if view.is_outdated(host.now()) => Response::NotLeader,
         Err(error) => {
             tally.retain_monitors(|other| other != node, host.now());

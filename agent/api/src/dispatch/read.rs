@@ -17,12 +17,13 @@ use lictor_core::view::View;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Answers a read here, once the view is fresh enough, waiting if the read blocks.
+/// Serves a read once the view is as consistent as it requires. A blocking read waits for a change first.
 pub(super) async fn read<H: Host>(
     host: &H,
     view: Arc<View>,
     mut read: Read,
-    (caller, request): (&Speaker, &RequestContext<'_>),
+    caller: &Speaker,
+    request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     // A blocking query may have used up its deadline at another server.
     let deadline = if read.blocking.is_some() { host.now() + CALL_TIMEOUT } else { request.deadline };
@@ -40,6 +41,7 @@ pub(super) async fn read<H: Host>(
         // Boxed, so that this rare case does not make every waiting query larger.
         match Box::pin(blocking::catch_up(host, request, *blocking)).await {
             Ok(true) => {}
+            // The index is from another cluster, so respond at once.
             Ok(false) => blocking.min_index = Index(0),
             Err(moved) => return moved,
         }
@@ -52,10 +54,12 @@ pub(super) async fn read<H: Host>(
                 Ok(found) => found,
                 Err(ended) => return ended,
             };
-            // The hub gets a view before readers do: the client's next read must not show an older one.
+            // The hub receives a view before it is published. Wait for that, or the client's next read could see an
+            // older state.
             host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
             match authorize::after_wait(host, &found.view, &mut read, request).await {
                 Ok(true) => (found, false),
+                // The caller's permissions changed during the wait, so evaluate again with the new ones.
                 Ok(false) => match blocking::find(host, request, &found.view, &read).await {
                     Ok(found) => found,
                     Err(ended) => return ended,
@@ -74,7 +78,7 @@ pub(super) async fn read<H: Host>(
             }
         }
     };
-    respond(host, &read, &found, cached, (caller, request)).await
+    respond(host, &read, &found, cached, caller, request).await
 }
 
 /// `is_shared`: an equal read of the same state has been evaluated before.
@@ -83,12 +87,16 @@ async fn respond<H: Host>(
     read: &Read,
     found: &Found,
     is_shared: bool,
-    (caller, request): (&Speaker, &RequestContext<'_>),
+    caller: &Speaker,
+    request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     let mut freshness = Freshness::of(&found.view, host.now());
-    let is_too_old = |limits: AgeLimits| match limits.is_stale {
-        true => limits.max_stale.is_some_and(|max| freshness.last_contact > max),
-        false => limits.is_cached && freshness.last_contact > limits.in_outage(),
+    let is_too_old = |limits: AgeLimits| {
+        if limits.is_stale {
+            limits.max_stale.is_some_and(|max| freshness.last_contact > max)
+        } else {
+            limits.is_cached && freshness.last_contact > limits.in_outage()
+        }
     };
     // The state may have aged during the wait.
     if read.blocking.is_some()
@@ -113,7 +121,7 @@ async fn respond<H: Host>(
         None => reply(&found.encoded),
     };
     let asks = request.call.params.has("cached");
-    // What was cached is dropped when the state changes.
+    // Shared results are dropped when the state changes, so their age is always zero.
     let age = is_shared.then_some(Duration::ZERO);
     Attempt::Done(if asks { answer::cached(reply, &read.subject, age) } else { reply })
 }

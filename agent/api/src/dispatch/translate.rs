@@ -15,12 +15,14 @@ pub(crate) fn translated<H: Host>(host: &H, call: &Call, reply: Reply) -> Reply 
     let is_remote = options::remote_datacenter(host.facts(), call).is_some();
     // A prepared query may have failed over.
     let has_rows = is_under("/v1/query/") || (is_remote && (is_under("/v1/catalog/") || is_under("/v1/health/")));
-    let body =
-        (has_rows && call.method == Method::Get && reply.status == 200).then(|| serde_json::from_slice(&reply.body));
-    let Some(Ok(mut body)) = body else { return reply };
-    match translate(&mut body, &host.facts().config.datacenter) {
-        true => reply.body(wire::shown(&body, http::pretty(host.facts(), call))),
-        false => reply,
+    if !has_rows || call.method != Method::Get || reply.status != 200 {
+        return reply;
+    }
+    let Ok(mut body) = serde_json::from_slice(&reply.body) else { return reply };
+    if translate(&mut body, &host.facts().config.datacenter) {
+        reply.body(wire::shown(&body, http::pretty(host.facts(), call)))
+    } else {
+        reply
     }
 }
 
@@ -34,14 +36,18 @@ fn translate(value: &mut Value, own: &str) -> bool {
             row.get_mut("Nodes").is_some_and(|nodes| translate(nodes, own))
         }
         Value::Object(row) if row.get("Node").and_then(Value::as_object).is_some_and(is_remote) => {
-            row.get_mut("Node").and_then(Value::as_object_mut).into_iter().for_each(node);
+            if let Some(Value::Object(row)) = row.get_mut("Node") {
+                node(row);
+            }
             let services: Vec<&mut Value> = match row.iter_mut().find(|(key, _)| key.starts_with("Service")) {
                 Some((key, one)) if key == "Service" => vec![one],
                 Some((_, Value::Array(list))) => list.iter_mut().collect(),
                 Some((_, Value::Object(by_id))) => by_id.values_mut().collect(),
                 _ => Vec::new(),
             };
-            services.into_iter().filter_map(Value::as_object_mut).for_each(|row| service(row, ""));
+            for row in services.into_iter().filter_map(Value::as_object_mut) {
+                service(row, "");
+            }
             true
         }
         Value::Object(row) if is_remote(row) => {
@@ -63,7 +69,7 @@ fn node(row: &mut Map<String, Value>) {
     row.extend(address.map(|address| ("Address".to_owned(), address)));
 }
 
-/// `prefix`: of the service's fields in this row.
+/// `prefix` is what the names of the service's fields start with in this row.
 fn service(row: &mut Map<String, Value>, prefix: &str) {
     let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")) else { return };
     let address = wan_address(|tag| tagged.get(tag)?.get("Address"));

@@ -1,7 +1,8 @@
 //! `/v1/health/troubles` at the agent that the client called.
 //!
-//! The catalog lacks the worst troubles: those that keep it from being written or read. So this agent falls back to a stale
-//! read, adds what it knows itself, and says what is missing. The list is empty only if it is complete.
+//! The catalog cannot hold the worst troubles: those that prevent writing or reading it. So this agent falls back to a
+//! stale read, adds its own conditions, and adds an entry for whatever it could not see. An empty list is always
+//! complete.
 
 use super::serve_route;
 use crate::acl::{May, Who};
@@ -25,10 +26,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
-/// The header of a response that says what it lacks. Agents of earlier releases do not send it.
+/// Marks a response that lists its own gaps. Agents of earlier releases do not send it.
 pub const COMPLETED: &str = "x-lictor-conditions";
 
-/// How long the leader may take before any server is asked, and how long that one may.
+/// How long to wait for the leader, and then for a stale read from any server.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const STALE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Age from which a server's state is reported as outdated.
@@ -117,10 +118,12 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || reply.status != 500;
 
-    let first = match () {
-        () if is_strict || params.has("index") => Some(Box::pin(serve_route(host, call)).await),
-        () if has_leader && !params.has("stale") => within(LEADER_TIMEOUT, call).await,
-        () => None,
+    let first = if is_strict || params.has("index") {
+        Some(Box::pin(serve_route(host, call)).await)
+    } else if has_leader && !params.has("stale") {
+        within(LEADER_TIMEOUT, call).await
+    } else {
+        None
     };
     let mut stale = Call { params: params.without("index").without("max_stale").without("stale"), ..call.clone() };
     stale.params.push("stale", "");
@@ -132,6 +135,7 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     served.map_or((None, None), |(reply, route)| (Some(reply), route))
 }
 
+/// The trouble of a cluster without a leader, if that is the case.
 fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Active], may: &May) -> Option<WireTrouble> {
     let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
     let has_leader = match response {
@@ -139,7 +143,7 @@ fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Activ
         None if host.facts().config.server => Freshness::of(&host.view(), host.now()).known_leader,
         None => known.is_none(),
     };
-    // That condition says why there is none.
+    // `NoCluster` already explains why there is no leader.
     if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
         return None;
     }
@@ -200,7 +204,7 @@ fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered
 }
 
 fn since<H: Host>(host: &H, active: &Active) -> String {
-    // From the offset between the clocks, which unlike each of them is the same in every request.
+    // Computed from the offset between the boot clock and the wall clock, so that every request shows the same time.
     let zero_ms = host.now().unix_ms_at_zero(host.unix_ms());
     wire::rfc3339(active.since.unix_ms(zero_ms))
 }

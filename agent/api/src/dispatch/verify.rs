@@ -32,7 +32,7 @@ pub(super) async fn verify<H: Host>(
     };
     // The caller's token may have been deleted during the wait.
     match authorize::route(host, host.view(), request).await {
-        Ok((caller, _)) => write(host, command, grant, WriteAnswer::Acl(Shown::Plain), (&caller, request)).await,
+        Ok((caller, _)) => write(host, command, grant, WriteAnswer::Acl(Shown::Plain), &caller, request).await,
         Err(ended) => ended,
     }
 }

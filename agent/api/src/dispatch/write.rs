@@ -18,11 +18,12 @@ use std::time::Duration;
 /// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
 const DISK_HOLD: Duration = Duration::from_secs(3);
 
-/// Has the agent do these things in order, until one fails.
+/// Authorizes all actions, then has the agent perform them in order until one fails.
 pub(super) async fn act<H: Host>(
     host: &H,
     acts: Vec<Act>,
-    (caller, request): (&Speaker, &RequestContext<'_>),
+    caller: &Speaker,
+    request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Err(refusal) = acts.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission)) {
         return Attempt::Done(refusal);
@@ -37,7 +38,7 @@ pub(super) async fn act<H: Host>(
     result
 }
 
-/// The result of an act of the agent itself.
+/// Converts the result of an action of this agent into a response.
 pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
     let pretty = http::pretty(facts, call);
     Attempt::Done(match answer {
@@ -66,7 +67,8 @@ pub(super) async fn write<H: Host>(
     mut command: Command,
     grant: Grant,
     how: WriteAnswer,
-    (caller, request): (&Speaker, &RequestContext<'_>),
+    caller: &Speaker,
+    request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Some(reply) = wan::write_at_primary(host, request, &command).await {
         return Attempt::Done(reply);
@@ -81,6 +83,7 @@ pub(super) async fn write<H: Host>(
         intention.id = host.secret().to_string();
     }
     let pretty = http::pretty(host.facts(), request.call);
+    // A config entry is needed again after the write, to warn about fields that are not supported.
     let entry =
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
     let seen = host.leadership();
@@ -96,6 +99,7 @@ pub(super) async fn write<H: Host>(
             let effect = "the write may or may not have happened, read it back before trying again";
             return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
         }
+        // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
         Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
             host.pause(DISK_HOLD.min(host.hold()), seen).await;
             if host.leadership() == seen && host.view().leads_read_only() {
@@ -113,7 +117,7 @@ fn disk_failure<H: Host>(host: &H) -> String {
 }
 
 fn answered<H: Host>(host: &H, outcome: &Filtered<Outcome>, how: WriteAnswer, pretty: bool) -> Reply {
-    // This view has what was applied: the agent shows it before it answers.
+    // This view includes the write, because a view is published before its writes are acknowledged.
     let view = host.view();
     answer::write_reply(outcome, how, pretty, (&host.facts().config.datacenter, view.store.acl()))
 }

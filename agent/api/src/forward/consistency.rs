@@ -15,7 +15,7 @@ const REACH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time to confirm a state with a quorum; below the time that clients wait for a response.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Where a call can be served, as far as this server knows.
+/// Where a request can be served, as far as this server knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
     Here,
@@ -60,9 +60,9 @@ pub fn place_write(view: &View) -> Placement {
     }
 }
 
-/// Whether a view that a quorum found fresh enough may answer a read that is not stale. A server that was deposed
-/// meanwhile may have entries that the new leader has not applied yet. It must not show them first, or a later read
-/// under the new leader's lease would show an older state.
+/// Checks that a view which a quorum has confirmed may serve a read that is not stale. A server that was deposed
+/// meanwhile may have entries that the new leader has not applied yet. If it showed them, a later read under the new
+/// leader's lease could go back to an older state.
 ///
 /// # Errors
 /// [`Unserved::NoLeader`]: ask the new leader.
@@ -75,7 +75,8 @@ pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
     host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
 }
 
-/// A view that is fresh enough: this one, or a newer one after asking a majority.
+/// A view that satisfies `consistency`: the given one for a stale read or under the leader's lease, and otherwise one
+/// that a quorum has confirmed.
 pub async fn trusted<H: Host>(
     host: &H,
     view: Arc<View>,
@@ -90,7 +91,7 @@ pub async fn trusted<H: Host>(
     still_leads(&view).map(|()| view)
 }
 
-/// This server's view, once it holds all that was committed when it was asked for.
+/// This server's view, once it has applied everything that was committed before this call (Raft's ReadIndex).
 ///
 /// # Errors
 /// [`Unserved`] if no majority answers in time.
@@ -108,7 +109,8 @@ pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, 
     Ok(host.view())
 }
 
-/// This server's state and its age. One older than `max_age` is confirmed with a quorum, if there is any.
+/// This server's view and its age. A view older than `max_age` is confirmed with a quorum if possible, and is otherwise
+/// returned as it is.
 pub(crate) async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), Unserved> {
     let view = host.view();
     if !view.caught_up {

@@ -61,7 +61,8 @@ impl<'a, H: Host> Consul<'a, H> {
         Self::new(host, serde_json::from_str(bridge.connection().reveal()).ok()?)
     }
 
-    /// Keeps finding the servers that are frozen or cut off. A blocking query cannot tell those from an idle one.
+    /// Probes for servers that are frozen or partitioned, which a blocking query cannot distinguish from idle ones.
+    /// Never returns.
     pub async fn probe(&self) {
         let addresses = &self.connection.addresses;
         let call = &self.call(Method::Get, "status/leader", &Value::Null);
@@ -108,7 +109,7 @@ impl<'a, H: Host> Consul<'a, H> {
     /// Tries each address, unless a write may have arrived.
     ///
     /// # Errors
-    /// That of the last attempt.
+    /// The error of the last attempt.
     pub async fn send(&self, call: &Call, timeout: Duration) -> Result<Reply, SendError> {
         let addresses = &self.connection.addresses;
         let first = self.state.turn.load(Relaxed);
@@ -125,7 +126,7 @@ impl<'a, H: Host> Consul<'a, H> {
             match result.ok_or_else(timed_out)? {
                 Err(cause @ SendError::NotSent(_)) => error = cause,
                 Err(cause) if is_repeatable(&call) => {
-                    // A second wait would outlast the caller's.
+                    // Retry without blocking: a second wait would exceed the caller's timeout.
                     call.to_mut().params = call.params.without("index");
                     error = cause;
                 }
@@ -229,7 +230,7 @@ impl<'a, H: Host> Consul<'a, H> {
     /// As [`Self::get`], for a list that is certainly complete.
     ///
     /// # Errors
-    /// Also if the token is narrow, or has changed meanwhile.
+    /// Also if the token may not read everything, or has changed meanwhile.
     pub async fn list(&self, target: &str, index: u64) -> Result<(Vec<Value>, u64), ConsulError> {
         let (rows, index) = self.unfiltered(self.get(target, index)).await?;
         match rows {
@@ -281,7 +282,7 @@ impl<'a, H: Host> Consul<'a, H> {
     }
 }
 
-/// For a segment of a path.
+/// Percent-encodes a segment of a path.
 pub fn escape(name: &str) -> impl std::fmt::Display {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
     utf8_percent_encode(name, RESERVED)

@@ -9,8 +9,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Hands leadership to another voter, if this server has it. Returns once it follows that one, which needs its vote and
-/// reports the outcome of its last writes.
+/// Transfers leadership to another voter if this server leads. Returns once it follows the new leader, which needs its
+/// vote and reports the outcome of its last writes.
 pub async fn hand_over<H: Host>(host: &H) {
     let view = host.view();
     if !view.leading || view.servers.iter().filter(|server| server.voter).count() < 2 {

@@ -1,4 +1,4 @@
-//! A request on its way: its route, its token and its deadlines.
+//! The context of a request: its route, its token and its deadlines.
 
 use crate::call::{Call, Reply};
 use crate::host::{Host, Operation};
@@ -16,11 +16,12 @@ const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
 /// Delay up to which a query is forwarded with its original `wait`.
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// A call, its route, and how far it has come.
+/// A request with its route, and how often it has been forwarded.
 #[derive(Clone)]
 pub(crate) struct RequestContext<'a> {
     pub(crate) call: &'a Call,
     pub(crate) route: &'static Route,
+    /// The part of the path that the route's parameter matched.
     pub(crate) rest: Cow<'a, str>,
     /// The client's token, or the agent's default one.
     pub(crate) secret: String,
@@ -28,7 +29,7 @@ pub(crate) struct RequestContext<'a> {
     /// When it arrived at this agent.
     pub(crate) begun: Instant,
     pub(crate) deadline: Instant,
-    /// Whether it shares its response with other calls, which must not wait behind a large result.
+    /// Whether it arrived in a batch, whose other requests must not wait behind a large result.
     pub(crate) batched: bool,
 }
 
@@ -45,15 +46,15 @@ impl<'a> RequestContext<'a> {
         if self.route.only_reads() { Operation::Read } else { Operation::Write }
     }
 
-    /// Until when another server may take for it.
+    /// The deadline that applies when the request is forwarded.
     pub(crate) fn remote_deadline<H: Host>(&self, host: &H) -> Instant {
         let longest_wait = host.facts().config.http_config.max_query_time * 2;
         if self.call.params.has("index") { host.now() + longest_wait } else { self.deadline }
     }
 
-    /// The refusal of a call about the catalog, if there are too many.
+    /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
     pub(crate) fn over_rate<H: Host>(&self, host: &H) -> Option<Reply> {
-        (self.route.served_by == ServedBy::Catalog).then(|| host.over_rate(self.operation())).flatten()
+        if self.route.served_by == ServedBy::Catalog { host.over_rate(self.operation()) } else { None }
     }
 }
 
@@ -67,7 +68,7 @@ pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
     u64::try_from(deadline.since(host.now()).as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What a blocking query waits for, at whichever server.
+/// The index and the end of a blocking query, which stay the same when it moves to another server.
 #[derive(Clone, Copy)]
 pub(crate) struct Wait {
     pub(crate) index: u64,

@@ -11,8 +11,8 @@ use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use std::time::Duration;
 
-/// An attempt that took this long has waited at a server, which does not count towards the hold time. Below the hub's
-/// interval, so that stale queries outlast any time without a leader.
+/// An attempt that took this long is assumed to have blocked at a server, and restarts the hold time. It is shorter
+/// than the interval at which the hub releases waiters, so that stale queries survive any time without a leader.
 pub(crate) const WAITED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
 /// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
 /// earlier releases do not retry such a query.
@@ -22,18 +22,18 @@ pub(crate) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision<T> {
     Done(T),
-    /// The answer is lost for good, and a retry could apply the write twice.
+    /// The response was lost, and a retry could apply the write twice.
     Unknown,
-    /// The hold time is over; or this is not the origin, which alone holds calls.
+    /// The hold time is over, or this is not the agent that the client called, which alone retries.
     GiveUp(Unserved),
-    /// Retry after this pause, or as soon as a leader is known.
+    /// Retry after this backoff, or as soon as a leader is known.
     Retry(Duration),
 }
 
-/// The progress of one call.
+/// The retry state of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryState {
-    /// 0 at the origin.
+    /// 0 at the origin, which is the agent that the client called.
     pub hops: u8,
     pub operation: Operation,
     /// The origin keeps trying until then.
@@ -77,7 +77,7 @@ pub fn proposed(answer: Answer) -> Attempt<Outcome> {
     }
 }
 
-/// The answer when the hold time is over.
+/// The response to a request that no server served within the hold time.
 pub fn given_up(why: Unserved) -> Reply {
     match why {
         Unserved::Busy => Reply::text(429, why.to_string()),
@@ -86,7 +86,7 @@ pub fn given_up(why: Unserved) -> Reply {
     }
 }
 
-/// The answer to a write whose own answer was lost.
+/// The response to a write whose result was lost.
 pub fn outcome_unknown() -> Reply {
     Reply::text(
         500,
@@ -115,13 +115,18 @@ pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
 ) -> Result<Option<T>, Unserved> {
     let mut retry = RetryState::new(hops, operation, host.now() + host.hold());
     loop {
-        // A change of leadership during the attempt ends the pause after it.
+        // Read before the attempt, so that a change of leadership during it ends the backoff after it.
         let seen = host.leadership();
-        let begun = blocks_until.and_then(|until| Some(host.now()).filter(|now| *now < until));
+        let begun = blocks_until.and_then(|until| {
+            let now = host.now();
+            (now < until).then_some(now)
+        });
         let result = attempt().await;
         let now = host.now();
         if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
-            retry = RetryState::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
+            // With 0 hops, so that the first server retries too, as otherwise only the origin does.
+            let hold = if hops == 0 { host.hold() } else { ELECTION_HOLD };
+            retry = RetryState::new(0, operation, now + hold);
         }
         match retry.after(result, now, &mut host.rng()) {
             Decision::Done(answer) => return Ok(Some(answer)),

@@ -37,12 +37,14 @@ pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);
-    host.state().map(State::servers).into_iter().for_each(|known| known.order(&mut servers, host.now()));
+    if let Some(state) = host.state() {
+        state.servers().order(&mut servers, host.now());
+    }
     servers
 }
 
-/// The servers to ask for what can be served at this place; `None` if that is here. A client agent serves nothing, and
-/// asks the presumed leader first.
+/// The servers to forward to for this placement; `None` if the request is served here. A client agent always forwards,
+/// and tries the presumed leader first.
 pub fn elsewhere<H: Host>(host: &H, place: Placement, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
         return Ok(Some(servers_from_leader(host)));
@@ -55,8 +57,10 @@ pub fn elsewhere<H: Host>(host: &H, place: Placement, hops: u8) -> Result<Option
     }
 }
 
-/// Asks servers one after the other. What one did not serve, another may: it may have caught up, know the leader, or
-/// belong to this agent's cluster. `Err` is the reason of a server that refused this agent, if no other had an answer.
+/// Tries the servers in turn until one serves the request: the next may have caught up, know the leader, or belong to
+/// this agent's cluster. A write whose response is lost is not sent to another.
+///
+/// `Err` is the reason of a server that refused this agent, if no other responded.
 pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     servers: Vec<SocketAddr>,
     operation: Operation,
@@ -84,7 +88,7 @@ pub(crate) async fn pass<H: Host>(host: &H, request: &RequestContext<'_>, server
     if request.hops >= HOPS_MAX {
         return Attempt::Unserved(Unserved::NoLeader);
     }
-    // On the heap, so that calls that are not forwarded, as most that wait at a server, do not reserve room for it.
+    // Boxed, so that requests that are not forwarded, such as most blocking queries at a server, stay small.
     let asked = Box::pin(try_each(servers, request.operation(), |server| pass_to(host, request, server)));
     asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
 }
@@ -135,7 +139,7 @@ pub(crate) async fn pass_to_leader<H: Host>(
         .unwrap_or(Attempt::Unserved(Unserved::NoLeader))
 }
 
-/// Whether a call that is held may be served now: another server leads, or this one can serve.
+/// Whether the leader, or this server's ability to serve, differs between two views. Held requests then retry.
 pub fn other_leadership(old: &View, new: &View) -> bool {
     let leadership =
         |view: &View| (view.leader.as_ref().map(|leader| leader.rpc), view.leading, view.epoch, view.caught_up);

@@ -1,4 +1,4 @@
-//! What a server and gossip can say about the servers without a leader.
+//! The status of the servers, as far as it is known without a leader.
 
 use crate::host::Host;
 use crate::http::answer::Freshness;

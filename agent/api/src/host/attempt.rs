@@ -6,7 +6,7 @@ use lictor_core::unserved::Unserved;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attempt<T> {
     Done(T),
-    /// It surely had no effect.
+    /// The request certainly had no effect.
     Unserved(Unserved),
     /// The answer was lost, or did not come in time: a write may have been applied.
     Lost,
@@ -23,7 +23,7 @@ impl<T> Attempt<T> {
     }
 }
 
-/// Whether a call may be repeated, and so what a lost answer means.
+/// Whether a request may be retried after its response was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// It changes nothing: repeat it.

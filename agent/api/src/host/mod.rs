@@ -30,26 +30,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The agent around a call: threads and sockets in the program, a simulated process in tests. It makes no decisions.
+/// The environment of a request: threads and sockets in the real agent, a simulated process in tests. It does I/O, and
+/// makes no decisions.
 pub trait Host: Sync {
+    /// The agent's configuration and identity.
     fn facts(&self) -> &Facts;
+    /// The latest snapshot of the catalog and of this server's role.
     fn view(&self) -> Arc<View>;
+    /// The latest snapshot of this agent's services, checks and gossip members.
     fn local(&self) -> Arc<LocalView>;
+    /// The monotonic clock.
     fn now(&self) -> Instant;
 
     /// The time of day as Unix time in ms.
     fn unix_ms(&self) -> u64;
 
-    /// Who speaks, as far as that is known here.
+    /// Resolves tokens, and holds the agent's own.
     fn speakers(&self) -> &Speakers;
 
     /// A random id that cannot be guessed.
     fn secret(&self) -> Uuid;
 
-    /// The index in the file by which an operator allows another first token. If it is this one, the file is removed.
+    /// The index in the ACL bootstrap reset file, if there is one. The file is removed if the index equals `last`.
     fn reset_file(&self, last: Index) -> Option<Index>;
 
-    /// Asks a server who speaks.
+    /// Has a server resolve a token.
     fn identify(
         &self,
         server: SocketAddr,
@@ -62,10 +67,11 @@ pub trait Host: Sync {
     /// How long a call is held while no server can serve it (`rpc_hold_timeout`).
     fn hold(&self) -> Duration;
 
-    /// Counts a call about the catalog, and returns its refusal if there were too many.
+    /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
     fn over_rate(&self, operation: Operation) -> Option<Reply>;
 
-    /// Rises whenever another server leads, can serve, or appears in gossip.
+    /// A counter that rises when the leader changes, this server becomes able to serve, or the servers in gossip
+    /// change.
     fn leadership(&self) -> u64;
 
     /// Waits for `span`, or until [`Host::leadership`] differs from `seen`.
@@ -77,7 +83,7 @@ pub trait Host: Sync {
     /// Asks a majority for the current commit index.
     fn read_index(&self, deadline: Instant) -> impl Future<Output = Answer> + Send;
 
-    /// Makes the agent itself do something.
+    /// Has this agent perform an action.
     fn act(&self, act: Act, deadline: Instant) -> impl Future<Output = Answer> + Send;
 
     /// Waits until [`Host::view`] has applied this index; `false` when the deadline comes first.
@@ -98,13 +104,13 @@ pub trait Host: Sync {
     /// Signs a certificate with the cluster's root.
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
 
-    /// What this host remembers between requests. One that was written against a release has nothing.
+    /// The state between requests. `None` for implementations that were written against an earlier release.
     #[doc(hidden)]
     fn state(&self) -> Option<&State> {
         None
     }
 
-    /// Forwards a call; `waiting`: its answer may take long.
+    /// Forwards a request. `waiting` is set for a blocking query, whose response may take long.
     fn forward_call(
         &self,
         to: SocketAddr,
@@ -131,13 +137,13 @@ pub trait Host: Sync {
         std::future::ready(Ok(None))
     }
 
-    /// A part of the catalog that this client agent holds, if a server keeps it up to date; `late`: however old it is.
+    /// A view from the client cache, if a subscription keeps it current. With `late`, also one that is outdated.
     fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows>;
 
-    /// Has a server keep a part up to date from now on.
+    /// Subscribes the client cache to a view.
     fn want(&self, scope: Scope);
 
-    /// Fetches a part of the catalog; `None` if it is the one that is known.
+    /// Fetches the rows of a scope; `None` if they still have the fingerprint that the request names.
     fn fetch(
         &self,
         to: SocketAddr,

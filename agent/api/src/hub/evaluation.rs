@@ -29,7 +29,7 @@ const LIST_IDLE: Duration = Duration::from_secs(30);
 /// How long an unused history is kept: longer than a subscription's watch waits.
 const HISTORY_IDLE: Duration = Duration::from_secs(660);
 
-/// What counts as large.
+/// The sizes from which results are offloaded, and encoded in blocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Thresholds {
     /// Estimated size in bytes from which a result is not evaluated by the hub itself.
@@ -44,7 +44,7 @@ impl Thresholds {
     pub(super) const NEVER: Self = Self { large: usize::MAX, ..Self::DEFAULT };
 }
 
-/// A queue of evaluations. None waits for those of another.
+/// A queue of evaluations. Lanes run independently, so small results never wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     /// Deltas for subscriptions, which barriers wait for.
@@ -101,11 +101,13 @@ impl Evaluator {
         }
     }
 
-    /// Evaluates a read from the start. It is encoded if it `is_needed`, given its index and hash, or for that hash.
+    /// Evaluates a read from scratch. The result is encoded only if its hash is required, or if `is_needed` returns
+    /// true for its index and hash.
     pub(super) fn evaluate(
         &self,
         key: &Key,
-        (view, local): (&View, &LocalView),
+        view: &View,
+        local: &LocalView,
         watched: bool,
         is_needed: impl FnOnce(Index, Option<u64>) -> bool,
     ) -> Outcome {
@@ -200,9 +202,12 @@ impl Evaluation {
     }
 
     pub fn run(self) -> Evaluated {
-        // A bug must cost one response, not a place in the lane. Retained state is taken out while it is changed.
+        // A panic must fail one response, and not occupy the lane forever. Retained state is taken out while it is
+        // changed, so none is left half updated.
         let outcome = catch_unwind(AssertUnwindSafe(|| match &self.key.0 {
-            Subject::View { scope, known: Some(known), legacy } => self.delta(scope, *known, *legacy),
+            Subject::View { scope, known: Some((version, since)), legacy } => {
+                self.delta(scope, *version, *since, *legacy)
+            }
             _ => self.list().unwrap_or_else(|| self.whole()),
         }));
         Evaluated { evaluation: self, outcome: outcome.ok() }
@@ -210,7 +215,7 @@ impl Evaluation {
 
     fn whole(&self) -> Outcome {
         let is_needed = |index, _| self.seen.is_none_or(|seen| is_news(self.key.0.index_rises(), index, seen));
-        self.evaluator.evaluate(&self.key, (&self.view, &LocalView::default()), self.watched, is_needed)
+        self.evaluator.evaluate(&self.key, &self.view, &LocalView::default(), self.watched, is_needed)
     }
 
     fn list(&self) -> Option<Outcome> {
@@ -232,7 +237,7 @@ impl Evaluation {
         Some(outcome)
     }
 
-    fn delta(&self, scope: &Scope, (version, since): (u64, Index), legacy: bool) -> Outcome {
+    fn delta(&self, scope: &Scope, version: u64, since: Index, legacy: bool) -> Outcome {
         let store = &self.view.store;
         let may = &self.key.2;
         let key = (scope.clone(), may.clone(), legacy);
@@ -242,7 +247,9 @@ impl Evaluation {
             None => {
                 let (fingerprint, part) = visible_part(store, scope, may, legacy);
                 history = history.or_else(|| PartHistory::new(store, &part));
-                history.iter_mut().for_each(|history| history.set_fingerprint(fingerprint));
+                if let Some(history) = &mut history {
+                    history.set_fingerprint(fingerprint);
+                }
                 (fingerprint, wire::view(None, &part.changes(since)))
             }
         };

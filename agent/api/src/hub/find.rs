@@ -10,7 +10,7 @@ use lictor_core::view::{LocalView, View};
 use lictor_gossip::UserEvent;
 use std::sync::Arc;
 
-/// The answer about a subject, before it is encoded.
+/// The result of a read, before it is encoded.
 pub(super) enum Shown<'a> {
     Rows(&'a Query, Rows),
     Events(Vec<&'a UserEvent>),
@@ -72,7 +72,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// What may be seen of a part, with its version.
+/// The version and the rows of a scope, as far as these permissions may see them.
 pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer, legacy: bool) -> (u64, Store) {
     let part = store.part(scope).seen_by(may);
     if legacy {

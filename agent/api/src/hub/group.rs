@@ -1,4 +1,4 @@
-//! The waiters for one query, and which of them lack its present answer.
+//! The waiters for one query, and which of them have not seen its current result.
 
 use super::offload::Progress;
 use super::{Key, WaitId, is_news};
@@ -23,9 +23,11 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Adds a member. Returns whether it is known to have the present answer.
+    /// Adds a member. Returns whether it is known to have seen the current result.
     pub(super) fn join(&mut self, key: &Key, id: WaitId, seen: Index, store: &Store) -> bool {
         let rises = key.0.index_rises();
+        // The hub skips states, so it may not know the result at the member's index. Such a member gets the next result
+        // at once, unless another member shows that this index is current.
         let is_unknown = rises && self.changed.is_some_and(|changed| seen > changed) && seen != self.evaluated && {
             let peer = self.members.range((seen, 0)..=(seen, WaitId::MAX)).next();
             let has_current_peer = peer.is_some_and(|(_, peer)| !self.expired.contains(peer));
@@ -46,7 +48,7 @@ impl Group {
         }
     }
 
-    /// Notes the present answer, and returns the members that have an earlier one.
+    /// Records the current result, and returns the members that have seen an earlier one.
     pub(super) fn update(&mut self, key: &Key, index: Index, print: Option<u64>, store: &Store) -> Vec<WaitId> {
         if self.changed.is_none() || print.is_none() || self.print != print {
             self.changed = Some(index);

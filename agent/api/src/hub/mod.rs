@@ -369,7 +369,7 @@ impl Hub {
         let Some(group) = self.groups.get_mut(&key) else { return };
         let mut passed = Vec::new();
         let Outcome { index, filtered, print, encoded } =
-            self.evaluator.evaluate(&key, (&self.view, &self.local), true, |index, print| {
+            self.evaluator.evaluate(&key, &self.view, &self.local, true, |index, print| {
                 passed = group.update(&key, index, print, &self.view.store);
                 passed.extend(&group.expired);
                 !passed.is_empty()

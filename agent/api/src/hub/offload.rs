@@ -24,7 +24,7 @@ pub(super) enum Progress {
     Running {
         /// Set once the group is touched again: one more evaluation follows.
         next: Option<Ticket>,
-        /// Members that came after that. They may have seen a newer state than this evaluation does.
+        /// Members that joined after `next` was set. They may have seen a newer state than this evaluation reads.
         late: BTreeSet<WaitId>,
     },
 }
@@ -78,7 +78,8 @@ impl Progress {
 }
 
 impl Hub {
-    /// Queues the evaluation of a group, unless it is queued or running. `false`: it is small, and up to the caller.
+    /// Queues the evaluation of a group, unless it is queued or running. Returns `false` if the result is small, and
+    /// the caller should evaluate it inline.
     pub(super) fn offload(&mut self, name: u64, ticket: Option<Ticket>) -> bool {
         let Some((key, group)) = self.keys.get(&name).and_then(|key| Some((key, self.groups.get_mut(key)?))) else {
             return false;
@@ -112,7 +113,9 @@ impl Hub {
         let is_selected = |name: &u64| self.keys.get(name).and_then(|key| self.groups.get(key)).is_some_and(selects);
         let names: Vec<u64> =
             self.queues.running.iter().flat_map(BTreeMap::keys).copied().filter(is_selected).collect();
-        names.into_iter().for_each(|name| self.outdate(name));
+        for name in names {
+            self.outdate(name);
+        }
     }
 
     /// An evaluation to start now. After every other call, the owner takes them until there is none.
@@ -155,9 +158,10 @@ impl Hub {
         self.counters.encodes += u64::from(encoded.is_some());
         let Some(group) = self.groups.get_mut(&key) else { return };
         let Progress::Running { next, late } = std::mem::take(&mut group.progress) else { return };
-        let mut passed = match failed {
-            true => group.members.iter().map(|(_, id)| *id).collect(),
-            false => group.update(&key, index, print, &view.store),
+        let mut passed = if failed {
+            group.members.iter().map(|(_, id)| *id).collect()
+        } else {
+            group.update(&key, index, print, &view.store)
         };
         passed.extend(&group.expired);
         passed.retain(|id| !late.contains(id));
@@ -183,6 +187,7 @@ impl Hub {
         self.pass_barriers(answers);
     }
 
+    /// Adds a waiter that is woken once all deltas queued before it have been evaluated.
     pub(super) fn add_barrier(&mut self, id: WaitId, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
         if self.queues.barriers.len() >= WAITERS_MAX {
             return Err(Full);

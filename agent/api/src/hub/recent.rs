@@ -17,7 +17,7 @@ const KEY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of cached answers: their queries take memory even when the answers are empty.
 const ANSWERS_MAX: usize = 4096;
 
-/// See the module documentation.
+/// The cached results of reads in the newest state.
 #[derive(Debug, Default)]
 pub struct Recent(Mutex<Cache>);
 
@@ -26,7 +26,7 @@ pub struct Recent(Mutex<Cache>);
 pub(super) struct Cache {
     applied: Index,
     epoch: u64,
-    /// In the hub, with the hash that tells it from other answers.
+    /// Each result, with its content hash if the hub has computed one.
     found: HashMap<Key, (Found, Option<u64>)>,
     bytes: usize,
     key_bytes: usize,
@@ -53,7 +53,7 @@ impl Recent {
     }
 }
 
-/// Whether the answer about a subject stays the same as long as the catalog does.
+/// Whether the result for a subject can be reused while the catalog is unchanged.
 pub(super) const fn lasts(subject: &Subject) -> bool {
     match subject {
         // Shuffled anew for each request.

@@ -1,4 +1,4 @@
-//! What one evaluation leaves for the next, within a limit on memory.
+//! State that one evaluation keeps for the next, within a memory limit.
 
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection to the server port.
+//! A connection to the server port, and the identity of its peer.
 
 use super::PortError;
 use crate::acl::May;
@@ -36,7 +36,7 @@ pub struct Caller {
     pub peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
-    /// The cluster that it expects at this address. Earlier releases name none.
+    /// The cluster that the peer expects at this address. Earlier releases name none.
     lineage: OnceLock<Lineage>,
     /// Its datacenter, if it has greeted as a server of another one.
     remote: OnceLock<String>,
@@ -105,7 +105,7 @@ impl Caller {
         if let Peer::Agent(agent) = &self.peer { Some(&agent.node) } else { None }
     }
 
-    /// Refuses another node than that of the certificate.
+    /// Fails if the certificate is for a different node.
     pub(super) fn speaks_for(&self, node: &str) -> Result<(), PortError> {
         match self.certified_node() {
             Some(certified) if folded(certified) != folded(node) => Err(PortError::OtherNode(certified.to_owned())),
@@ -129,7 +129,7 @@ impl Caller {
         Ok(())
     }
 
-    /// The response to its heartbeat.
+    /// The response to the peer's heartbeat.
     pub fn status(&self, view: &View) -> Content {
         let node = self.node(&view.store).and_then(|name| view.store.node(name));
         Content::Status {
@@ -171,7 +171,8 @@ impl Caller {
         }
     }
 
-    /// Whether the node in the greeting is the caller's. Gossip spreads node ids, so a shared certificate needs a token.
+    /// Whether the node in the greeting is really the peer's. Anyone can learn node ids from gossip, so a peer with a
+    /// shared certificate must also have a token for the node.
     fn owns<H: Host>(&self, host: &H, view: &View, node: &str, token: &str) -> bool {
         if self.peer != Peer::Client && self.node(&view.store).is_some() {
             return true;

@@ -1,4 +1,4 @@
-//! What a server gives to agents that are new: a certificate, and the settings that they lack.
+//! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
 
 mod tokens;
 
@@ -27,7 +27,7 @@ pub use tokens::AGENT_TOKEN;
 use tokens::Invitation;
 use uuid::Uuid;
 
-/// Why an agent gets nothing.
+/// Why an agent gets no certificate or settings.
 #[derive(Debug, thiserror::Error)]
 pub enum NotEnrolled {
     #[error("this server gives no certificates to agents: set auto_encrypt.allow_tls on the servers")]
@@ -61,13 +61,21 @@ pub enum NotEnrolled {
     Issuer(String),
 }
 
-/// A certificate for a client agent, in DER, by the cluster's own authority.
+/// A certificate for a client agent in DER, signed by the cluster's own CA.
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
     let (authority, identity) = issuer(host, asked)?;
-    let valid_for = (&asked.names[..], &asked.addresses[..]);
+
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
-    certify_identity(&authority, &asked.datacenter, &identity, valid_for, &asked.key, host.unix_ms() / 1000)
-        .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
+    certify_identity(
+        &authority,
+        &asked.datacenter,
+        &identity,
+        &asked.names,
+        &asked.addresses,
+        &asked.key,
+        host.unix_ms() / 1000,
+    )
+    .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
 }
 
 /// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
@@ -100,8 +108,8 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
     Ok((Arc::clone(authority), AgentIdentity { node: asked.node.to_string(), token }))
 }
 
-/// The settings for an agent that has shown its introduction, as a configuration in JSON. Only the leader gives them.
-/// `key`: the one that seals gossip.
+/// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
+/// `key` is the primary gossip key.
 pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
     settings_for(host, asked, None, key).await
 }
@@ -118,11 +126,8 @@ pub async fn settings_for<H: Host>(
     if asked.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
-    admit(
-        authorization,
-        &claims(authorization, issuers(host), &asked.token, host.unix_ms() / 1000).await?,
-        &asked.node,
-    )?;
+    let claims = claims(authorization, issuers(host), &asked.token, host.unix_ms() / 1000).await?;
+    admit(authorization, &claims, &asked.node)?;
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());
     }
@@ -173,9 +178,9 @@ async fn claims(
     })
 }
 
-/// Whether an introduction is for a node of this name.
+/// Checks the claims of an introduction token against the configured assertions for this node name.
 fn admit(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
-    // Another character could end the text that the name stands in.
+    // The name is substituted into a filter expression, so other characters could inject into it.
     let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let holds = |assertion: &&String| {
         let condition = assertion.replace("${node}", node);

@@ -40,7 +40,7 @@ use std::time::Duration;
 pub const MESSAGE_MAX: usize = 4096;
 /// Maximum size of a forwarded call without its body: the head of an HTTP request, and room for the encoding.
 const HEAD_MAX: usize = 128 << 10;
-/// Maximum time to ask a quorum what is committed.
+/// Maximum time to confirm the commit index with a quorum.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// What a path does.
@@ -52,15 +52,20 @@ pub enum Endpoint {
     Unary(Unary),
     /// Several of [`Unary::BatchedCall`].
     Calls,
+    /// The subscription of earlier releases.
     Follow,
+    /// The subscription of a client cache. With `status`, heartbeats also name the leader and the peer's registration.
     Subscribe {
         format: Format,
         status: bool,
     },
+    /// A backup. With `token`, the request carries one.
     Save {
         token: bool,
     },
+    /// A stream of consensus messages.
     Letters,
+    /// A snapshot for a server that lags behind the log.
     State,
     Bootstrap,
     /// The greeting of another datacenter.
@@ -225,7 +230,7 @@ pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<
     match endpoint {
         // These carry their own credential.
         Endpoint::Certificate | Endpoint::Settings => {
-            return caller.encrypted.then_some(endpoint).ok_or(PortError::PlainText);
+            return if caller.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
         }
         _ if caller.peer == Peer::Unverified => return Err(PortError::Unverified),
         Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
@@ -245,16 +250,15 @@ pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<
             caller.check_revocation(host)?;
         }
     }
-    // Agents open a connection for each subscription.
+    // Agents open a connection for each subscription, so a second one on the same connection is refused.
     if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe { .. })
         && caller.subscribed.swap(true, Ordering::Relaxed)
     {
         return Err(Unserved::Busy.into());
     }
     let has_greeted = if remote::is_remote(path) { caller.remote().is_some() } else { caller.hello().is_some() };
-    (has_greeted || matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello))
-        .then_some(endpoint)
-        .ok_or(PortError::NoHello)
+    let is_greeting = matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello);
+    if has_greeted || is_greeting { Ok(endpoint) } else { Err(PortError::NoHello) }
 }
 
 /// Serves a request that [`admit`] has accepted, and encodes the response.
@@ -337,5 +341,6 @@ async fn part<H: Host>(host: &H, caller: &Caller, format: PartFormat, body: &[u8
     };
     let view = if request.current { current(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
     let rows = caller.rows(host, &*caught_up(view)?, &request)?;
-    Ok(if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows }.encode(request.known))
+    let rows = if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows };
+    Ok(rows.encode(request.known))
 }

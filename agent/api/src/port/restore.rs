@@ -65,7 +65,7 @@ async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Opti
         store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
     let (common, returning): (Vec<_>, _) =
         saved.map(|token| token.accessor).partition(|accessor| present.contains(accessor));
-    // A new cluster has deleted none of them.
+    // Without any token in common this is a new cluster, which has deleted none of them.
     Some(if common.is_empty() { Vec::new() } else { returning })
 }
 
@@ -83,7 +83,7 @@ impl Origin {
         Self { source, servers: servers.collect() }
     }
 
-    /// Empty for a backup of this cluster.
+    /// The ids that identify the cluster which saved the backup; empty if that is this one.
     fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
         let own = host.state().and_then(|state| state.servers().lineage());
         match self.source.cluster {
@@ -105,7 +105,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
     let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
     let by = By::Token(token);
-    // No agent can follow into another datacenter.
+    // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {
         let count = stage(host, id, store, by).await?;

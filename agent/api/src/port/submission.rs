@@ -15,7 +15,7 @@ const CONDITIONS_MAX: usize = 64 << 10;
 /// Maximum length of a name or id, in bytes. Refusals quote them.
 const NAME_MAX: usize = 64 << 10;
 
-/// `size`: that of the request, in bytes.
+/// Validates and applies a command from an agent. `size` is the size of the request in bytes.
 pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submission, size: usize) -> Submitted {
     let command = match validate(submission.command, size, caller) {
         Ok(command) => command,
@@ -24,7 +24,7 @@ pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submi
             return Submitted::Applied(Outcome::Refused(Refusal::Denied { why: why.to_string(), rule: String::new() }));
         }
     };
-    // A restore is one request of its client, and cannot resume.
+    // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
     if !matches!(command, Command::Restore(_)) && host.over_rate(Operation::Write).is_some() {
         return Submitted::Unserved(Unserved::Busy);
     }
@@ -34,7 +34,9 @@ pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submi
     };
     let node_token = writes_node.then(|| submission.token.clone());
     let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
-    if let (Some(token), Submitted::Applied(Outcome::Done)) = (node_token, &submitted) {
+    if let Some(token) = node_token
+        && matches!(submitted, Submitted::Applied(Outcome::Done))
+    {
         caller.wrote_node(&token);
     }
     submitted

@@ -21,7 +21,7 @@ pub(crate) const TEXT_MAX: usize = 1024;
 pub(crate) struct Report {
     pub(crate) token: Secret,
     pub(crate) zone: String,
-    /// From the last response. A new leader then waits for the other monitors.
+    /// Whether the last response reported other monitors. A new leader then waits for them.
     pub(crate) has_peers: bool,
     /// The [`digest`] of the targets that the monitor has or requests.
     pub(crate) digest: u64,
@@ -75,7 +75,7 @@ pub(crate) struct Assignment {
     pub(crate) target: u64,
     pub(crate) name: String,
     pub(crate) test: Test,
-    /// Where thresholds start from.
+    /// The recorded status, from which the success and failure thresholds count.
     pub(crate) status: Option<Status>,
 }
 

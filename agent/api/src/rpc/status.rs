@@ -10,8 +10,8 @@ pub const STATUS: &str = "/status";
 pub struct ServerStatus {
     pub unix_ms: u64,
     pub has_leader: bool,
-    /// Of the conditions that the catalog has for the caller's node. `None` if this server's state is outdated, or if none
-    /// can be written: the node is missing, or the feature level is too low.
+    /// The digest of the conditions that the catalog has for the caller's node. `None` if this server's state is
+    /// outdated, or if none can be written because the node is missing or the feature level is too low.
     pub conditions: Option<Digest>,
 }
 
@@ -22,7 +22,9 @@ pub struct Digest([u8; 32]);
 impl Digest {
     pub(crate) fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
         let mut context = ring::digest::Context::new(&ring::digest::SHA256);
-        conditions.into_iter().for_each(|condition| context.update(&super::encode(condition)));
+        for condition in conditions {
+            context.update(&super::encode(condition));
+        }
         Self(context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 }

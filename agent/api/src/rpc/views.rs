@@ -103,7 +103,7 @@ pub enum Content {
     Status { node: Option<Index>, leader: Option<SocketAddr> },
 }
 
-/// What an agent's rows in the catalog rest on. When it changes, they may be gone.
+/// Identifies the catalog and the node row that an agent has synced to. When it changes, the agent's rows may be gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     pub stamp: Stamp,

@@ -72,7 +72,7 @@ pub struct PartRequest {
     pub max_age: Duration,
 }
 
-/// A member of a datacenter, and its keys or why it has not told them.
+/// A member of a datacenter, and its gossip keys or the reason why it has not reported them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
     pub name: String,
@@ -84,7 +84,7 @@ pub struct Keys {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedUpdate {
     pub version: SharedVersion,
-    /// Whether `changes` are since nothing, instead of since the known version.
+    /// Whether `changes` hold all rows, instead of the changes since the known version.
     pub is_full: bool,
     pub changes: Vec<SharedChange>,
     pub roots: Option<Roots>,

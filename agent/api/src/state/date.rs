@@ -5,10 +5,10 @@ use lictor_base::time::Instant;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// A larger difference between the date and the boot clock, from one look to the next, is a jump.
+/// A larger drift between the wall clock and the boot clock from one observation to the next counts as a jump.
 const JUMP_MS: u64 = 5_000;
 
-/// When the date last jumped or was first seen, and the Unix time of `Instant(0)` in ms at the last look.
+/// When the date last jumped or was first observed, and the Unix time of `Instant(0)` in ms at the last observation.
 #[derive(Debug, Default)]
 pub(crate) struct DateMonitor(Mutex<Option<(Instant, u64)>>);
 

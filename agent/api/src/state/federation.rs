@@ -22,7 +22,7 @@ use std::time::Duration;
 /// How long a server may send nothing, although it is probed, before its requests are given up.
 pub const SILENCE_MAX: Duration = Duration::from_millis(3500);
 
-/// See the module documentation.
+/// The known datacenters, and the reachability of their servers.
 #[derive(Debug, Default)]
 pub struct Federation {
     translates: AtomicBool,
@@ -110,12 +110,12 @@ impl Federation {
         self.joins.load(Ordering::Relaxed)
     }
 
-    /// The servers of the last run cannot be read.
+    /// Notes that the WAN peers saved by the last run cannot be read.
     pub fn lose_peers(&self) {
         self.has_lost_peers.store(true, Ordering::Relaxed);
     }
 
-    /// Whether there may be other datacenters for that reason, although none is known.
+    /// Whether other datacenters may exist although none is known, because the saved peers were lost.
     pub(crate) fn has_lost_peers(&self) -> bool {
         self.has_lost_peers.load(Ordering::Relaxed) && !self.has_others()
     }
@@ -136,7 +136,7 @@ impl Federation {
     /// Takes a new view of the pool. Returns whether the servers of other datacenters have changed.
     pub fn publish(&self, view: Arc<WanView>, own_datacenter: &str, now: Instant) -> bool {
         let mut members: Vec<_> = view.remote_servers(own_datacenter).collect();
-        // A live server has the address that a failed one had before.
+        // Live members sort last, so that they win an address that a failed member also had.
         members.sort_by_key(|member| member.is_live());
         let listed: BTreeMap<_, _> =
             (members.into_iter().filter_map(ServerTags::of)).map(|tags| (tags.rpc, tags.datacenter)).collect();
@@ -200,14 +200,16 @@ impl Federation {
     /// [`WanError::Unknown`] or [`WanError::Unreachable`].
     pub fn servers(&self, datacenter: &str, now: Instant) -> Result<Vec<SocketAddr>, WanError> {
         let state = self.state();
-        state.knows(datacenter).then_some(()).ok_or(WanError::Unknown)?;
+        if !state.knows(datacenter) {
+            return Err(WanError::Unknown);
+        }
         let mut responding: Vec<_> = state.of(datacenter).filter(|(_, server)| now < server.silent_at).collect();
         responding
             .sort_by_key(|(_, server)| (server.failure.is_some(), !server.contact.is_some_and(|last| last.leads)));
-        match responding.is_empty() {
-            true => Err(state.unreachable(datacenter)),
-            false => Ok(responding.into_iter().map(|(address, _)| *address).collect()),
+        if responding.is_empty() {
+            return Err(state.unreachable(datacenter));
         }
+        Ok(responding.into_iter().map(|(address, _)| *address).collect())
     }
 
     /// The error for a datacenter of which no server has taken a request.

@@ -34,7 +34,7 @@ pub(crate) struct RootsVersion {
 #[derive(Debug)]
 pub(crate) struct CachedLeaf {
     pub(crate) leaf: Leaf,
-    /// As read before it was signed.
+    /// The version of the roots that was read before the certificate was signed.
     pub(crate) roots: RootsVersion,
     /// Those of an ingress gateway, also as read before it was signed.
     pub(crate) hosts: Option<Hosts>,
@@ -43,12 +43,13 @@ pub(crate) struct CachedLeaf {
     pub(crate) expires: Instant,
     /// When it is valid, in Unix ms.
     pub(crate) dates: Range<u64>,
-    /// How long it stays after a write to the CA.
+    /// How long it is still served after the CA has changed, which spreads the renewals.
     pub(crate) delay: Duration,
 }
 
 impl CachedLeaf {
-    /// Whether it is valid at this date, and not yet due. The boot clock stands still in a paused machine.
+    /// Whether it is valid at this date, and not yet due for renewal. The date is checked as well as the boot clock,
+    /// which stops while a machine is paused.
     fn suits(&self, unix_ms: u64) -> bool {
         let Range { start, end } = self.dates;
         (start..end - end.saturating_sub(start) / 4).contains(&unix_ms)
@@ -156,7 +157,9 @@ impl LeafCache {
             }
         } else if leaves.len() >= LEAVES_MAX {
             let oldest = leaves.iter().min_by_key(|(_, entry)| entry.used).map(|(name, _)| name.clone());
-            oldest.map(|name| leaves.remove(&name));
+            if let Some(name) = oldest {
+                leaves.remove(&name);
+            }
         }
         let cached = Arc::new(new);
         let problem = retry.map(|_| "the leader signs with another date".to_owned());

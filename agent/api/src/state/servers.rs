@@ -16,7 +16,7 @@ const AVOID_FOR: Duration = Duration::from_secs(10);
 /// and far less than the connection needs to notice a machine that is gone.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
 
-/// See the module documentation.
+/// The addresses of the servers, and the presumed leader among them.
 #[derive(Debug, Default)]
 pub struct KnownServers {
     state: Mutex<State>,

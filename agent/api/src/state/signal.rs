@@ -13,6 +13,7 @@ pub(crate) struct Listener(Abortable<Pending<()>>, AbortHandle);
 
 impl Signal {
     pub(crate) fn listener(&mut self) -> Listener {
+        // Forget dropped listeners before the vector grows, at amortized constant cost.
         if self.0.len() == self.0.capacity() {
             self.0.retain(|handle| !handle.is_aborted());
             self.0.reserve(self.0.len());
@@ -25,7 +26,9 @@ impl Signal {
 
 impl Drop for Signal {
     fn drop(&mut self) {
-        self.0.iter().for_each(AbortHandle::abort);
+        for handle in &self.0 {
+            handle.abort();
+        }
     }
 }
 

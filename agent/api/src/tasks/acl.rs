@@ -62,7 +62,7 @@ async fn delete_expired<H: Host>(host: &H) {
                 .map_or_else(|| is_alone && token.created_ms >= steady_since_ms, |now_ms| token.has_expired(now_ms))
         };
         for batch in expired.chunks(DELETIONS_MAX) {
-            // An accessor can be used again.
+            // The token may have been replaced meanwhile by another with the same accessor.
             let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
             let delete = |token: &Arc<Token>| {
                 host.write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))), host.now() + CALL_TIMEOUT)

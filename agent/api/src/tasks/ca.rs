@@ -72,10 +72,10 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_invalid(&host.unix_ms()) {
         return None;
     }
-    // A root that ended before any correct date needs no second opinion.
+    // A root that expired before 2020 was made with a wrong clock, so no other server needs to confirm the date.
     let certain_ms = (root.not_after < EARLIEST_MS / 1000).then(|| host.unix_ms());
     let now_ms = date::confirmed_ms(host).await.or(certain_ms).filter(is_invalid)?;
-    // Otherwise the condition `mesh-root` stays.
+    // If this fails, the condition `mesh-root` keeps reporting the invalid root.
     let successor = rotation::renewal(root, now_ms).ok()?;
     tracing::warn!(target: LOG, "replacing the root of the mesh, which is not valid at this date");
     let update = CaUpdate {

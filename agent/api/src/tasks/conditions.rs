@@ -56,7 +56,7 @@ const BLOCKED: &str = "this datacenter has policies, roles, global tokens or con
 /// Differences between clocks, in seconds. Only the step is reported, so that drift causes no writes.
 const SKEW_STEPS: [(u64, &str); 4] = [(86_400, "a day"), (3_600, "an hour"), (60, "a minute"), (10, "10 seconds")];
 
-/// `machine` examines what only the runtime can: files and disks.
+/// Runs the task. `machine` finds the conditions that only the runtime can see: those of files and disks.
 pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
     host: &H,
     conditions: &Conditions,
@@ -79,6 +79,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
                 host.now(),
             );
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
+            // Called for its side effect: a jump of the date is noticed only between two observations.
             date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
@@ -108,7 +109,7 @@ fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
 
 /// The leader watches the locks of catalog syncs, whose nodes have no agent.
 fn of_syncs(view: &View) -> Vec<Condition> {
-    let of_kind = |(kind, is_held): (_, bool)| {
+    let of_kind = |kind, is_held: bool| {
         let locks = view.store.keys_under(SYNC_PREFIX).take_while(|_| view.leading).map(|row| row.entry());
         let found = locks.filter(|lock| lock.session.is_some() == is_held).filter_map(|lock| {
             let node = lock.key.strip_prefix(SYNC_PREFIX)?;
@@ -120,13 +121,13 @@ fn of_syncs(view: &View) -> Vec<Condition> {
         let detail = Vec::from_iter(found.take(SYNCS_MAX)).join("; ");
         (!detail.is_empty()).then(|| Condition::new(kind, detail))
     };
-    [(ConditionKind::SyncStopped, false), (ConditionKind::SyncIncomplete, true)]
-        .into_iter()
-        .filter_map(of_kind)
-        .collect()
+    let stopped = of_kind(ConditionKind::SyncStopped, false);
+    let incomplete = of_kind(ConditionKind::SyncIncomplete, true);
+    stopped.into_iter().chain(incomplete).collect()
 }
 
-/// The leader reports them, since the built-in proxy has no conditions.
+/// Config entries with an unsupported extension that denies traffic. The leader reports them, since the built-in proxy
+/// has no conditions.
 fn denying_extensions(view: &View) -> Option<Condition> {
     let entries = view.leading.then(|| view.store.config_entries())?;
     let rows = entries.of_kind(Kind::ProxyDefaults).chain(entries.of_kind(Kind::ServiceDefaults));
@@ -138,7 +139,8 @@ fn denying_extensions(view: &View) -> Option<Condition> {
     (!detail.is_empty()).then(|| Condition::new(ConditionKind::MeshDenial, detail))
 }
 
-/// A root is replaced only once it is not valid, and never an imported one. An intermediate needs its primary.
+/// Warns of a CA that is about to expire. Nothing else would: a generated root is replaced only once it is invalid, an
+/// imported one never, and an intermediate only while its primary is reachable.
 fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
     let cas = [("it", view.store.authority()), ("this datacenter's intermediate CA", view.store.signer())];
     cas.into_iter().find_map(|(name, ca)| {
@@ -175,9 +177,10 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
         || "the primary's changes are still arriving, or it does not respond".to_owned(),
         |(_, error)| error,
     );
-    let replication = match replication.conflicts.is_empty() {
-        true => is_stalled.then(|| Condition::new(ConditionKind::ReplicationStalled, error)),
-        false => Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED)),
+    let replication = if replication.conflicts.is_empty() {
+        is_stalled.then(|| Condition::new(ConditionKind::ReplicationStalled, error))
+    } else {
+        Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED))
     };
     [lost, replication, returned, vault, duplicate_datacenter(host, &view.members).or(ambiguous)]
         .into_iter()
@@ -221,9 +224,10 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
         && let Some(speaker) = authorize::resolve(host, &view, &speakers.secret_for_dns()).await.transpose()?.ok()
         && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !speaker.may.reads_any(*of))
     {
-        let cause = match dns.is_empty() {
-            true => "acl.tokens.dns is not set".to_owned(),
-            false => format!("acl.tokens.dns may not read any {}", resource.word()),
+        let cause = if dns.is_empty() {
+            "acl.tokens.dns is not set".to_owned()
+        } else {
+            format!("acl.tokens.dns may not read any {}", resource.word())
         };
         found.push(Condition::new(ConditionKind::DnsToken, format!("{cause}, so DNS finds no service")));
     }

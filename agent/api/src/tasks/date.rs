@@ -1,4 +1,4 @@
-//! The date by which the leader may delete something. One machine's date is not enough.
+//! The date that the leader trusts for deleting expired data. One machine's clock is not enough.
 
 use crate::host::Host;
 use crate::rpc::status::{STATUS, ServerStatus};
@@ -43,8 +43,8 @@ pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     dates.windows(last + 1).find(|dates| dates[last] - dates[0] <= TOLERANCE_MS).map(|dates| dates[0])
 }
 
-/// A leader that differs from most servers hands over, since it dates certificates and judges invitations. Returns whether it
-/// has tried.
+/// Transfers leadership if this leader's clock differs from the majority's, since the leader dates certificates and
+/// checks the expiry of invitations. Returns whether it has tried.
 pub(super) async fn hand_over_if_wrong<H: Host>(host: &H) -> bool {
     let is_wrong = host.view().leading
         && confirmed_ms(host).await.is_some_and(|date| date.abs_diff(host.unix_ms()) > 2 * TOLERANCE_MS);

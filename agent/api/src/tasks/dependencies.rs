@@ -1,5 +1,5 @@
-//! Notices which services are asked for from this node, over DNS and by watches, and tells the catalog, so that it can be seen
-//! who depends on whom.
+//! Records which services this node looks up, over DNS and by watches, and reports them to the catalog as its
+//! dependencies.
 
 use super::LOG;
 use crate::authorize::{self, By};
@@ -19,11 +19,11 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How often to look for something new.
+/// How often to check for unreported dependencies.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a report was refused.
 const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
-/// Time after which the catalog is told again of what is still asked for. It forgets it after twice as long.
+/// Interval at which a dependency that is still in use is reported again. The catalog drops it after twice as long.
 const REPEAT: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent repeatedly.
 const NOTED_MAX: usize = 2048;
@@ -31,12 +31,12 @@ const NOTED_MAX: usize = 2048;
 const REPEAT_WHEN_FULL: Duration = Duration::from_secs(30);
 /// Maximum number of dependencies in one report, and of one node in the catalog.
 const REPORT_MAX: usize = 512;
-/// Limits the writes of an agent that is asked for ever new names.
+/// Limits the writes of an agent whose clients keep looking up new names.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a name, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
 
-/// What is asked for from this node.
+/// The services that clients on this node have looked up.
 #[derive(Debug, Default)]
 pub struct Dependencies(Mutex<BTreeMap<Dependency, Noted>>);
 
@@ -47,7 +47,7 @@ struct Noted {
 }
 
 impl Noted {
-    /// Whether the catalog is to be told of it.
+    /// Whether it must be reported to the catalog.
     fn is_news(self, repeat: Duration) -> bool {
         self.told.is_none_or(|told| self.asked.since(told) >= repeat)
     }
@@ -58,7 +58,7 @@ impl Dependencies {
         lock(&self.0)
     }
 
-    /// A client asks for a service. `local`: this agent's node and services; clients elsewhere are not noted.
+    /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         let Some(by) = asker(local, client).filter(|_| service.len() <= NAME_MAX && !service.is_empty()) else {
             return;
@@ -69,7 +69,9 @@ impl Dependencies {
         match noted.get_mut(&dependency) {
             Some(known) => known.asked = now,
             None if full => {}
-            None => drop(noted.insert(dependency, Noted { asked: now, told: None })),
+            None => {
+                noted.insert(dependency, Noted { asked: now, told: None });
+            }
         }
     }
 
@@ -91,7 +93,7 @@ impl Dependencies {
             .collect()
     }
 
-    /// Makes room before there is none. Returns whether live ones had to go.
+    /// Evicts old entries before the table is full. Returns whether any that are still in use were evicted.
     fn evict(&self, local: &LocalView, now: Instant) -> bool {
         let mut noted = self.noted();
         let was_full = noted.len() > REPORT_MAX;
@@ -119,7 +121,7 @@ impl Dependencies {
     }
 }
 
-/// What asks from this address: the instance that has it, or something on this node.
+/// The id of the instance with this address; an empty id for the node itself; `None` for another machine.
 fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
     let client = client.to_canonical();
     let has = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client);
@@ -129,7 +131,7 @@ fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
     local.services.values().find(|service| has(&service.address)).map(|service| service.id.clone())
 }
 
-/// Tells the catalog what is new, as long as the agent runs.
+/// Reports new dependencies to the catalog. Never returns.
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let facts = host.facts();
     let mut backoff = RETRY;

@@ -104,7 +104,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
     loop {
         let life = certificate.validity();
         if life.is_zero() {
-            // A clock is wrong, so the next one may be no better.
+            // A clock may be wrong, so the next certificate may be invalid too: back off.
             sleep(host, delay).await;
             delay = backoff.delay(&mut host.rng());
         } else {
@@ -122,7 +122,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
     }
 }
 
-/// By the boot clock or by the date, which can jump.
+/// Waits for two thirds of the certificate's remaining life, by the boot clock or by the date, which can jump.
 async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life: Duration) {
     let due = host.now() + life / 3 * 2;
     while host.now() < due && certificate.validity() > life / 3 {

@@ -1,4 +1,4 @@
-//! The loop behind everything that a leader must keep true in the catalog.
+//! The reconciliation loop of the leader's tasks.
 
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// How often the catalog is checked while nothing is written to it.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How often it is checked during more writes than a start or a restore makes.
+/// How often it is checked under sustained writes, that is after more than [`BURST_MAX`] in quick succession.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 const BURST_MAX: u32 = 64;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), INTERVAL);

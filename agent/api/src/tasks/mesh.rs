@@ -29,10 +29,16 @@ pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
     while !pending.is_empty() {
         let mut refused = Vec::new();
         for entry in &pending {
-            refused.extend(create(host, entry).await.err().map(|cause| (Arc::clone(entry), cause)));
+            if let Err(cause) = create(host, entry).await {
+                refused.push((Arc::clone(entry), cause));
+            }
         }
+        // An entry may depend on a later one, so retry until a round writes nothing.
         if refused.len() == pending.len() {
-            return refused.iter().for_each(|(entry, cause)| report(entry, cause));
+            for (entry, cause) in &refused {
+                report(entry, cause);
+            }
+            return;
         }
         pending = refused.into_iter().map(|(entry, _)| entry).collect();
     }

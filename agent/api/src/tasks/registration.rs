@@ -1,4 +1,4 @@
-//! Notices when the catalog loses an agent's rows without its doing: in a restore, a recovery, or with its node.
+//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node.
 //!
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes instead: from the
 //! heartbeats of the cache's subscription, or by polling while there are none.
@@ -88,7 +88,7 @@ async fn poll<H: ClusterMember>(
     }
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
-    // A request on a connection that was idle also costs a ping.
+    // The last server comes first, because a request on an idle connection also costs a ping.
     for server in forward::servers_from(host, *last_server).into_iter().filter(|server| !failed.contains(server)) {
         if let Some(registration) = request(host, server).await.filter(is_current) {
             *last_server = Some(server);

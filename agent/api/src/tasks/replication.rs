@@ -31,7 +31,7 @@ const IDLE: Duration = Duration::from_secs(2);
 const SIGNING_DELAY: Duration = Duration::from_secs(30);
 /// An intermediate CA that is valid within so many seconds is kept: a later one would be no better.
 const SKEW_MAX: u64 = 3600;
-/// How long a token is reported that has come back.
+/// How long a deleted token that has come back is reported.
 const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
@@ -212,7 +212,7 @@ fn tokens(rows: &[SharedChange]) -> impl Iterator<Item = &Token> {
     })
 }
 
-/// Whether the primary's rows have a common past with those here. `None` if it has neither tokens nor a CA to tell by.
+/// Whether the primary's rows share a history with the local ones. `None` if it has neither tokens nor a CA to compare.
 fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Option<bool> {
     // A trust domain may be configured, and a root imported.
     let ids = |roots: &Roots| -> BTreeSet<_> {
@@ -338,8 +338,11 @@ async fn copy_roots<H: Host>(
 }
 
 async fn new_intermediate<H: Host>(host: &H, primary: &Roots, key: IntermediateKey) -> Result<Intermediate, Error> {
-    let for_vault = provider::is_vault(&primary.rotation).then(|| key.request());
-    let for_vault = for_vault.transpose().map_err(|error| Error::Key(error.to_string()))?;
+    let for_vault = if provider::is_vault(&primary.rotation) {
+        Some(key.request().map_err(|error| Error::Key(error.to_string()))?)
+    } else {
+        None
+    };
     let message = |token| match for_vault {
         Some(request) => Request::VaultIntermediate { request, token },
         None => Request::Intermediate { key: key.public, token },

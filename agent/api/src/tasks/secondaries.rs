@@ -68,9 +68,10 @@ pub async fn run<H: Host>(host: &H, state: &State) {
         let earlier = host.view().store.shared_index().0;
         sleep(host, INTERVAL).await;
         let is_primary = host.view().leading && primary(config, &host.view().store) == config.datacenter;
-        let Findings { secondaries, problems } = match is_primary {
-            true => examine(host, state.federation().status(host.now()), earlier).await,
-            false => Findings::default(),
+        let Findings { secondaries, problems } = if is_primary {
+            examine(host, state.federation().status(host.now()), earlier).await
+        } else {
+            Findings::default()
         };
         state.federation().set_secondaries(secondaries);
         let conditions = problems.into_iter().map(|(kind, problems)| Condition::new(kind, problems.join("; ")));

@@ -20,7 +20,7 @@ const TERM: Duration = Duration::from_secs(600);
 const TERM_WITHOUT_LEADER: Duration = Duration::from_secs(5);
 /// How long a server may take to respond to the first heartbeat.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long a server may be silent after a later one.
+/// How long a server may be silent after any later heartbeat.
 const SILENCE: Duration = Duration::from_secs(4);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
@@ -97,7 +97,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     }
 }
 
-/// Subscribes to the first server that is in contact with a leader, else to the one that was so last.
+/// Subscribes to the first server that is in contact with a leader, or else to the one with the most recent contact.
 async fn connect<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
@@ -182,7 +182,9 @@ async fn receive_updates<H: Subscriber>(
         let request = update.request;
         let has_leader = update.stamp.age < OUTDATED_AFTER;
         let token_unknown = update.content == Content::UnknownToken;
-        if let (Content::Status { node, leader }, Some(state)) = (&update.content, host.state().filter(|_| has_leader))
+        if has_leader
+            && let Content::Status { node, leader } = &update.content
+            && let Some(state) = host.state()
         {
             state.servers().responded(server, *leader);
             let registration = Registration { stamp: update.stamp, node: *node };

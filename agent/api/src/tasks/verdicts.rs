@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_WITHOUT_MONITORS: Duration = Duration::from_secs(5);
-/// The pause after a write, which may not have had room for all verdicts.
+/// The delay after a write, which may not have had room for all verdicts.
 const INTERVAL_AFTER_WRITE: Duration = Duration::from_millis(50);
 
 pub async fn run<H: Host>(host: &H, state: &State) {

@@ -45,14 +45,14 @@ pub(crate) enum Destination {
     Server,
 }
 
-/// The call as it is to be handled, if that differs.
+/// The request with the changes that federation needs; `None` if it needs none.
 pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
     let federation = federation(host)?;
     let named = options::remote_datacenter(host.facts(), call)?;
     if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
         return Some(Box::new(options::without_datacenter(call)));
     }
-    // The response will be edited.
+    // Addresses in the response will be translated, so it must not be compressed.
     (call.gzip && federation.translates()).then(|| Box::new(Call { gzip: false, ..call.clone() }))
 }
 
@@ -67,9 +67,9 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     }
     let remote = federated(host).and_then(|federation| {
         let crosses = route.served_by == ServedBy::Catalog || route.is_among(&[EVENTS]);
-        let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
-            .then(|| request.call.body_field("Datacenter"))
-            .flatten();
+        let is_named_in_body =
+            is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]);
+        let in_body = if is_named_in_body { request.call.body_field("Datacenter") } else { None };
         let name = in_body.or_else(|| named.map(str::to_owned))?;
         (crosses && !route.is_among(&EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
     });
@@ -120,7 +120,7 @@ pub(crate) async fn write_at_primary<H: Host>(
         return None;
     }
     Some(match command {
-        // Consul's words. The first token is made in the primary.
+        // Consul's message. The bootstrap token is created in the primary.
         Command::Acl(AclCommand::Bootstrap { .. }) => Reply::text(500, "ACL support disabled"),
         Command::Acl(AclCommand::Create(row)) if row.token().is_some_and(|token| !token.method.is_empty()) => {
             let remedy = "log in at the primary, or set the auth method's TokenLocality to local";
@@ -168,7 +168,9 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     call.agent.get_or_insert_with(|| facts.node_name.clone());
     let message = || {
         let mut call = Box::new(call.clone());
-        Wait::of(host, request).into_iter().for_each(|wait| wait.shorten(&mut call, host.now()));
+        if let Some(wait) = Wait::of(host, request) {
+            wait.shorten(&mut call, host.now());
+        }
         let budget_ms = budget_ms(host, request.remote_deadline(host));
         (Request::Call { call, budget_ms, shared }, Duration::from_millis(budget_ms))
     };

@@ -27,7 +27,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(crate) struct Part {
     pub(crate) datacenter: String,
     pub(crate) rows: Filtered<Store>,
-    /// That of the state which they were read from.
+    /// The age of the state that they were read from.
     pub(crate) age: Duration,
 }
 
@@ -179,22 +179,26 @@ async fn fail_over<H: Host>(
         tried += 1;
         let deadline = host.now() + FAILOVER_TIMEOUT;
         let response = send(host, &datacenter, Operation::Read, || (request.clone(), deadline.since(host.now()))).await;
-        let part = response
-            .and_then(|response| decode(&response))
-            .inspect_err(|error| match error {
-                WanError::Denied(_) => is_denied = true,
-                _ => missing.push(datacenter),
-            })
-            .ok();
-        if part.as_ref().is_some_and(|part| query::finds_healthy(&part.rows, execution, &AllowAll)) {
-            return (Ok(part), tried);
+        let part = match response.and_then(|response| decode(&response)) {
+            Ok(part) => part,
+            Err(WanError::Denied(_)) => {
+                is_denied = true;
+                continue;
+            }
+            Err(_) => {
+                missing.push(datacenter);
+                continue;
+            }
+        };
+        if query::finds_healthy(&part.rows, execution, &AllowAll) {
+            return (Ok(Some(part)), tried);
         }
-        fallback = fallback.or_else(|| part.filter(|part| !retains && finds_any(&part.rows, execution, &AllowAll)));
+        if fallback.is_none() && !retains && finds_any(&part.rows, execution, &AllowAll) {
+            fallback = Some(part);
+        }
     }
-    (
-        if (is_denied || !missing.is_empty()) && !retains && fallback.is_none() { Err(missing) } else { Ok(fallback) },
-        tried,
-    )
+    let has_failed = (is_denied || !missing.is_empty()) && !retains && fallback.is_none();
+    (if has_failed { Err(missing) } else { Ok(fallback) }, tried)
 }
 
 /// The instances that another datacenter's prepared query selects here.

@@ -44,7 +44,7 @@ pub(super) async fn create<H: Host>(host: &H, node: &NodeName) -> Result<Secrets
 }
 
 pub(super) struct Invitation<'a> {
-    /// The JWT without its signature, of which a holder could make a second valid form.
+    /// The JWT without its signature. ECDSA signatures are malleable, so a holder could derive a second valid one.
     signed: &'a str,
     receipt_expires_ms: u64,
 }
@@ -86,7 +86,7 @@ impl<'a> Invitation<'a> {
             None if shared_dns_token(host).is_none() => host.speakers().tokens().dns,
             None => Secret::default(),
         };
-        is_same_machine.then(|| Secrets { agent: agent.secret.clone(), dns }).ok_or_else(used)
+        if is_same_machine { Ok(Secrets { agent: agent.secret.clone(), dns }) } else { Err(used()) }
     }
 
     /// Returns the receipt, which is that of another machine if that was faster.

@@ -114,7 +114,7 @@ impl Poll {
         Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
     }
 
-    /// What the catalog lacks. `awaits_monitors`: others may be about to report.
+    /// The decision to write, if the votes differ from the catalog. `awaits_monitors`: others may be about to report.
     pub(super) fn decide(&mut self, store: &Store, awaits_monitors: bool, now: Instant) -> Option<Decision> {
         let within = |time: Option<Instant>, span| time.is_some_and(|time| now.since(time) < span);
         let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();

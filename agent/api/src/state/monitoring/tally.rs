@@ -51,7 +51,7 @@ fn hash(seed: u64, name: &str) -> u64 {
 }
 
 impl Tally {
-    /// Forgets everything from another term of office.
+    /// Forgets everything from another leadership term.
     pub(crate) fn set_epoch(&mut self, epoch: u64) {
         if self.epoch != epoch {
             *self = Self { epoch, ..Self::default() };
@@ -143,7 +143,9 @@ impl Tally {
                 self.by_node.entry(Arc::clone(&node)).or_default().push(id);
             }
             for id in old.keys() {
-                self.monitors.values_mut().for_each(|monitor| _ = monitor.targets.remove(id));
+                for monitor in self.monitors.values_mut() {
+                    monitor.targets.remove(id);
+                }
             }
         }
         self.source = Some((store.node_versions(), basis));
@@ -198,17 +200,16 @@ impl Tally {
     }
 
     pub(crate) fn conditions(&self, now: Instant) -> Vec<Condition> {
-        let condition = |(kind, is_refused)| {
+        let condition = |kind, is_refused| {
             let problems = self.polls.values().filter_map(|poll| Some((poll, poll.problem(now)?)));
             let mut problems = problems.filter(|(_, problem)| problem.1 == is_refused);
             let (poll, (text, _)) = problems.next()?;
             let others = Some(problems.count()).filter(|count| *count > 0).map(|count| format!(" (and {count} more)"));
             Some(Condition::new(kind, format!("check {:?}: {text}{}", poll.name(), others.unwrap_or_default())))
         };
-        [(ConditionKind::MonitorVotes, false), (ConditionKind::MonitorRefused, true)]
-            .into_iter()
-            .filter_map(condition)
-            .collect()
+        let undecided = condition(ConditionKind::MonitorVotes, false);
+        let refused = condition(ConditionKind::MonitorRefused, true);
+        undecided.into_iter().chain(refused).collect()
     }
 
     pub(super) fn vote_counts(&self, now: Instant) -> BTreeMap<(Arc<str>, &'static str), usize> {
