@@ -38,10 +38,10 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
 }
 
 /// The rows that another agent has requested. It may see all rows of its own node, `caller`, whatever its token.
-pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
-    match &asked.scope {
+pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, request: &AskedPart) -> Result<Store, Stranger> {
+    match &request.scope {
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
-        scope => seen(host, view, scope, &asked.token),
+        scope => seen(host, view, scope, &request.token),
     }
 }
 

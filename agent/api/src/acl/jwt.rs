@@ -188,7 +188,7 @@ impl Trust {
     /// As [`Self::read`], but the keys may be at a URL. [`super::Issuers`] then validates the tokens.
     pub(crate) fn parse(config: &Value) -> Result<Self, BadTrust> {
         let object = Object::of(config)?;
-        undecodable(&object)?;
+        check_fields(&object)?;
         // As in Consul, one text stands for a list.
         let texts = |name| match object.get(name) {
             Some(Value::String(one)) => Ok(vec![one.clone()]),
@@ -276,7 +276,7 @@ impl Trust {
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;
         self.check_audience(&claims)?;
-        self.named(&claims)
+        self.map_claims(&claims)
     }
 
     fn check_time(&self, claims: &Value, now: i64) -> Result<(), BadJwt> {
@@ -286,20 +286,20 @@ impl Trust {
         #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64).filter(|seconds| *seconds != 0);
         let issued = time("iat");
-        let begins = time("nbf");
-        let ends = time("exp");
-        let begun = issued.max(begins);
-        let ends = match (ends, begun) {
-            (Some(ends), _) => ends,
+        let not_before = time("nbf");
+        let expires = time("exp");
+        let begun = issued.max(not_before);
+        let expires = match (expires, begun) {
+            (Some(expires), _) => expires,
             (None, _) if self.provider().is_some() => return Err(BadJwt::Claims("an ID token must expire (exp)")),
             (None, Some(begun)) => begun.saturating_add(self.expiration_leeway),
             (None, None) => return Err(BadJwt::Timeless),
         };
-        let begins = begins.or(issued).unwrap_or_else(|| ends.saturating_sub(self.not_before_leeway));
-        if now.saturating_add(self.skew) < begins {
+        let not_before = not_before.or(issued).unwrap_or_else(|| expires.saturating_sub(self.not_before_leeway));
+        if now.saturating_add(self.skew) < not_before {
             return Err(BadJwt::Claims("validation failed, token not valid yet (nbf)"));
         }
-        if now.saturating_sub(self.skew) > ends {
+        if now.saturating_sub(self.skew) > expires {
             return Err(BadJwt::Claims("validation failed, token is expired (exp)"));
         }
         if issued.is_some_and(|issued| now.saturating_add(self.skew) < issued) {
@@ -327,7 +327,7 @@ impl Trust {
 
     /// The claims that the auth method names, by those names. One that cannot be converted is an error: left out, it
     /// would pass a negative selector.
-    fn named(&self, claims: &Value) -> Result<Claims, BadJwt> {
+    fn map_claims(&self, claims: &Value) -> Result<Claims, BadJwt> {
         let claim = |path: &str| {
             let found = if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
             found.filter(|value| !value.is_null())
@@ -398,7 +398,7 @@ impl Signer {
 }
 
 /// Rejects unknown fields, and strings in numeric fields.
-fn undecodable(object: &Object<'_>) -> Result<(), BadTrust> {
+fn check_fields(object: &Object<'_>) -> Result<(), BadTrust> {
     let known = |name: &str| FIELDS.iter().find(|(field, _)| field.eq_ignore_ascii_case(name));
     let mut problems: Vec<String> = object
         .iter()
@@ -527,8 +527,8 @@ mod tests {
         }
         let critical = format!("{}.e30.", URL_SAFE_NO_PAD.encode(r#"{"alg":"ES256","crit":["x"],"x":1}"#));
         assert!(trust.claims(&critical, NOW).expect_err("refused").to_string().contains("(crit)"));
-        let (stranger, _) = signer();
-        assert_eq!(trust.claims(&signed(&stranger, "ES256", &claims), NOW), Err(BadJwt::Signature));
+        let (error, _) = signer();
+        assert_eq!(trust.claims(&signed(&error, "ES256", &claims), NOW), Err(BadJwt::Signature));
         for damaged in ["", "a", "a.b", "a.b.c.d", "!.!.!", "e30.e30."] {
             assert!(trust.claims(damaged, NOW).is_err(), "{damaged}");
         }
@@ -539,15 +539,15 @@ mod tests {
         let config = json!({"JWTValidationPubKeys": [signer().1], "ClaimMappings": {"v": "v"}, "ListClaimMappings": {"/l": "l"}});
         let trust = Trust::read(&config).expect("sound");
         for value in [json!(["test"]), json!([]), json!({"a": "test"})] {
-            assert_eq!(trust.named(&json!({"v": value})), Err(BadJwt::Value("v".to_owned())));
+            assert_eq!(trust.map_claims(&json!({"v": value})), Err(BadJwt::Value("v".to_owned())));
         }
         for list in [json!(["a", ["test"]]), json!([{}]), json!([null]), json!({"a": "test"})] {
-            assert_eq!(trust.named(&json!({"l": list})), Err(BadJwt::List("/l".to_owned())));
+            assert_eq!(trust.map_claims(&json!({"l": list})), Err(BadJwt::List("/l".to_owned())));
         }
         for (list, expected) in [(json!(""), &[][..]), (json!("a"), &["a"]), (json!(["", 1, true]), &["1", "true"])] {
-            assert_eq!(trust.named(&json!({"l": list})).expect("converted").lists["l"], expected);
+            assert_eq!(trust.map_claims(&json!({"l": list})).expect("converted").lists["l"], expected);
         }
-        assert_eq!(trust.named(&json!({"v": null, "l": null})), Ok(Claims::default()));
+        assert_eq!(trust.map_claims(&json!({"v": null, "l": null})), Ok(Claims::default()));
     }
 
     #[test]

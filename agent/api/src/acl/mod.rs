@@ -4,6 +4,7 @@
 //! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers authorize from their own view. A
 //! client agent authorizes only requests about itself, with tokens that a server has resolved.
 
+mod caller;
 mod issuers;
 mod jwks;
 pub mod jwt;
@@ -12,11 +13,11 @@ mod kubernetes;
 mod method;
 mod needs;
 mod outcome;
+mod resolver;
 pub mod rules;
-mod speaker;
-mod speakers;
 pub mod transport;
 
+pub use caller::{ANYONE, May, Speaker, Stranger, Who};
 pub use issuers::Issuers;
 pub(crate) use issuers::LoginError;
 pub use jwks::KeySource;
@@ -25,5 +26,4 @@ pub use method::{BadMethod, check_method};
 pub(crate) use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};
 pub use outcome::{draw, refusal, unknown};
-pub use speaker::{ANYONE, May, Speaker, Stranger, Who};
-pub use speakers::{Identified, Speakers, digest};
+pub use resolver::{Identified, Speakers, digest};

@@ -8,19 +8,19 @@ use lictor_catalog::model::{CheckId, ServiceId, folded};
 use lictor_core::view::LocalView;
 use lictor_local::{Change, Drain};
 
-type Asked = Result<(), Right>;
+type Decision = Result<(), Right>;
 
 struct Needs<'a> {
     local: &'a LocalView,
-    may: &'a dyn Authorizer,
+    permissions: &'a dyn Authorizer,
 }
 
 /// Checks that these permissions allow a change.
 ///
 /// # Errors
 /// The first right that is missing.
-pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -> Asked {
-    let needs = Needs { local, may };
+pub fn permit_change(change: &Change, local: &LocalView, permissions: &dyn Authorizer) -> Decision {
+    let needs = Needs { local, permissions };
     match change {
         Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => {
             needs.service(&spec.service.name)?;
@@ -55,33 +55,33 @@ pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -
 ///
 /// # Errors
 /// The right that is missing.
-pub fn permit_run(check: &CheckId, local: &LocalView, may: &dyn Authorizer) -> Asked {
-    Needs { local, may }.of_check(check)
+pub fn permit_run(check: &CheckId, local: &LocalView, permissions: &dyn Authorizer) -> Decision {
+    Needs { local, permissions }.of_check(check)
 }
 
 impl Needs<'_> {
-    fn write(&self, resource: Resource, name: &str) -> Asked {
-        self.may.ask(Access::Write, resource, name)
+    fn write(&self, resource: Resource, name: &str) -> Decision {
+        self.permissions.ask(Access::Write, resource, name)
     }
 
-    fn node(&self) -> Asked {
+    fn node(&self) -> Decision {
         self.write(Resource::Node, &self.local.node.name)
     }
 
-    fn service(&self, name: &str) -> Asked {
+    fn service(&self, name: &str) -> Decision {
         self.write(Resource::Service, name)
     }
 
     /// Requires write permission on the service that has this id now.
-    fn of_service(&self, id: &ServiceId) -> Asked {
+    fn of_service(&self, id: &ServiceId) -> Decision {
         let services = &self.local.services;
         // Ids are compared regardless of case, but nearly always given as they are.
-        let held = services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)));
-        held.map_or(Ok(()), |service| self.service(&service.name))
+        let found = services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)));
+        found.map_or(Ok(()), |service| self.service(&service.name))
     }
 
     /// Requires write permission on the service, or else the node, of the check that has this id now.
-    fn of_check(&self, id: &CheckId) -> Asked {
+    fn of_check(&self, id: &CheckId) -> Decision {
         let checks = &self.local.checks;
         match checks.get(id).or_else(|| checks.values().find(|check| folded(&check.id) == folded(id))) {
             Some(check) if check.service_id.is_empty() => self.node(),

@@ -8,31 +8,31 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// The outcome of a command that the caller may not execute.
-pub fn refusal(refused: Denied, speaker: &Speaker) -> Outcome {
-    let denied = |right: &Right| Refusal::Denied { why: speaker.lacks(right), rule: right.rule().to_string() };
+pub fn refusal(refused: Denied, caller: &Speaker) -> Outcome {
+    let denied = |right: &Right| Refusal::Denied { why: caller.lacks(right), rule: right.rule().to_string() };
     match refused {
         Denied::Lacks(right) => Outcome::Refused(denied(&right)),
         Denied::Operations(lacking) => {
             let failed = |(op, right): (usize, Right)| TxnFailure { op, fault: TxnFault::Refused(denied(&right)) };
             Outcome::Txn(Err(lacking.into_iter().map(failed).collect()))
         }
-        Denied::Unknown(thing) => Outcome::Refused(Refusal::Unknown(thing)),
+        Denied::Unknown(subject) => Outcome::Refused(Refusal::Unknown(subject)),
         Denied::Leader => {
-            let why = "Permission denied: only the leader itself does this".to_owned();
-            Outcome::Refused(Refusal::Denied { why, rule: String::new() })
+            let reason = "Permission denied: only the leader itself does this".to_owned();
+            Outcome::Refused(Refusal::Denied { why: reason, rule: String::new() })
         }
     }
 }
 
 /// The outcome of a command whose caller has no valid token.
-pub fn unknown(stranger: Stranger) -> Outcome {
-    Outcome::Refused(Refusal::Denied { why: stranger.to_string(), rule: String::new() })
+pub fn unknown(error: Stranger) -> Outcome {
+    Outcome::Refused(Refusal::Denied { why: error.to_string(), rule: String::new() })
 }
 
 /// Generates the ids and secrets that a new row lacks. `next` must return values that cannot be guessed.
 pub fn draw(command: &mut AclCommand, next: impl Fn() -> Uuid) {
     let row = match command {
-        AclCommand::Bootstrap { token, .. } => return draw_token(token, next),
+        AclCommand::Bootstrap { token, .. } => return generate_token_ids(token, next),
         AclCommand::Create(row) => row,
         AclCommand::Found { .. } | AclCommand::Update(_) | AclCommand::Delete(_) => return,
     };
@@ -42,19 +42,19 @@ pub fn draw(command: &mut AclCommand, next: impl Fn() -> Uuid) {
         }
         AclRow::Role(role) if role.id.is_nil() => *role = Arc::new(AclRole { id: next(), ..(**role).clone() }),
         AclRow::Binding(rule) if rule.id.is_nil() => *rule = Arc::new(BindingRule { id: next(), ..(**rule).clone() }),
-        AclRow::Token(token) | AclRow::SpelledToken(token, _) => draw_token(token, next),
+        AclRow::Token(token) | AclRow::SpelledToken(token, _) => generate_token_ids(token, next),
         AclRow::Policy(_) | AclRow::Role(_) | AclRow::Binding(_) | AclRow::Method(_) => {}
     }
 }
 
-fn draw_token(token: &mut Arc<Token>, next: impl Fn() -> Uuid) {
-    let mut drawn = (**token).clone();
-    if drawn.accessor.is_nil() {
-        drawn.accessor = next();
+fn generate_token_ids(token: &mut Arc<Token>, next: impl Fn() -> Uuid) {
+    let mut completed = (**token).clone();
+    if completed.accessor.is_nil() {
+        completed.accessor = next();
     }
-    if drawn.secret.reveal().is_empty() {
-        drawn.secret = Secret::from(next().to_string());
+    if completed.secret.reveal().is_empty() {
+        completed.secret = Secret::from(next().to_string());
     }
-    drawn.digest = digest(drawn.secret.reveal());
-    *token = Arc::new(drawn);
+    completed.digest = digest(completed.secret.reveal());
+    *token = Arc::new(completed);
 }

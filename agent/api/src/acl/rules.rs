@@ -43,7 +43,7 @@ pub fn parse(text: &str) -> Result<Vec<Rule>, BadRules> {
 }
 
 /// Words of other editions and releases of Consul, and of its guides, that its community edition ignores.
-const FOREIGN: [&str; 5] = ["coordinate", "identity", "namespace", "partition", "sentinel"];
+const IGNORED_WORDS: [&str; 5] = ["coordinate", "identity", "namespace", "partition", "sentinel"];
 
 /// A parsed policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,11 +65,13 @@ impl Rules {
     /// Reads a new policy. A word that no edition of Consul knows is refused: misspelt, it would protect nothing.
     pub fn parse(text: &str) -> Result<Self, BadRules> {
         let parsed = Self::from_tree(&config::file::parse_once(text).map_err(BadRules::Syntax)?)?;
-        let is_foreign = |word: &str| FOREIGN.contains(&word.to_lowercase().trim_end_matches("_prefix"));
+        let is_ignored_word = |word: &str| IGNORED_WORDS.contains(&word.to_lowercase().trim_end_matches("_prefix"));
         for ignored in &parsed.ignored {
             match ignored.clone() {
-                Ignored::Kind(kind) if !is_foreign(&kind) => return Err(BadRules::Kind(kind)),
-                Ignored::Field { kind, field } if !is_foreign(&field) => return Err(BadRules::Field { kind, field }),
+                Ignored::Kind(kind) if !is_ignored_word(&kind) => return Err(BadRules::Kind(kind)),
+                Ignored::Field { kind, field } if !is_ignored_word(&field) => {
+                    return Err(BadRules::Field { kind, field });
+                }
                 Ignored::Kind(_) | Ignored::Field { .. } => {}
             }
         }
@@ -150,7 +152,7 @@ impl Rules {
                 BadRules::Field { kind: kind.to_owned(), field: field.clone() }
             }
             _ => {
-                let (rule, named) = in_consul(resource);
+                let (rule, named) = consul_names(resource);
                 BadRules::Named { kind: kind.to_owned(), rule, named, name: name.to_owned(), level: level.to_owned() }
             }
         })?;
@@ -186,7 +188,7 @@ fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), BadRules> {
 }
 
 /// What Consul's messages call a rule, and its name.
-const fn in_consul(resource: Resource) -> (&'static str, &'static str) {
+const fn consul_names(resource: Resource) -> (&'static str, &'static str) {
     match resource {
         Resource::Agent => ("AgentRule", "Node"),
         Resource::Event => ("EventRule", "Event"),

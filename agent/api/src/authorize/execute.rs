@@ -56,7 +56,7 @@ fn authorize(store: &Store, command: &Command, caller: &Speaker, grant: Grant) -
     if grant == Grant::Handler || caller.who == Who::Anyone {
         return Ok(grant == Grant::Token);
     }
-    let recorder = WriteRecorder { may: &caller.may, used: Cell::new(false) };
+    let recorder = WriteRecorder { permissions: &caller.may, used: Cell::new(false) };
     command.permit(store, &recorder).map_err(|denied| acl::refusal(denied, caller))?;
     Ok(recorder.used.get())
 }
@@ -73,13 +73,13 @@ fn no_op(store: &Store, command: &Command) -> Option<Outcome> {
 
 /// Records whether a write permission was granted.
 struct WriteRecorder<'a> {
-    may: &'a May,
+    permissions: &'a May,
     used: Cell<bool>,
 }
 
 impl Authorizer for WriteRecorder<'_> {
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
-        let allowed = self.may.allows(access, resource, name);
+        let allowed = self.permissions.allows(access, resource, name);
         if allowed && matches!(access, Access::Write | Access::WriteBelow) {
             self.used.set(true);
         }

@@ -27,12 +27,12 @@ impl<T> Deref for Filtered<T> {
 }
 
 impl Filtered<Store> {
-    pub(crate) fn rows(store: &Store, scope: &Scope, may: &May) -> Self {
-        Self::part(store.part(scope), may)
+    pub(crate) fn rows(store: &Store, scope: &Scope, permissions: &May) -> Self {
+        Self::part(store.part(scope), permissions)
     }
 
-    pub(crate) fn part(part: Store, may: &May) -> Self {
-        Self(if *may == May::default() { part } else { part.seen_by(may) })
+    pub(crate) fn part(part: Store, permissions: &May) -> Self {
+        Self(if *permissions == May::default() { part } else { part.seen_by(permissions) })
     }
 
     /// Rows that another server has filtered for the same token.
@@ -59,11 +59,11 @@ impl Filtered<Store> {
 }
 
 impl Filtered<Outcome> {
-    pub(crate) fn outcome(mut outcome: Outcome, may: &May) -> Self {
+    pub(crate) fn outcome(mut outcome: Outcome, permissions: &May) -> Self {
         match &mut outcome {
-            Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(may)),
+            Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(permissions)),
             Outcome::Refused(Refusal::TooFewInstances { remaining, .. }) => {
-                remaining.retain(|(service, _)| may.service_read(service));
+                remaining.retain(|(service, _)| permissions.service_read(service));
             }
             // These hold no rows but those that the caller was permitted to write.
             Outcome::Txn(Err(_))

@@ -10,7 +10,7 @@ mod submit;
 
 pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
-pub(crate) use submit::step;
+pub(crate) use submit::submit_for_client;
 pub use submit::{By, submit, submit_forwarded};
 
 use crate::acl::{self, May, Speaker, Stranger};
@@ -39,25 +39,30 @@ const SERVERS_MAX: usize = 5;
 
 /// Resolves a token from this server's own state.
 pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
-    let speakers = host.speakers();
-    match speakers.without_catalog(secret)? {
+    let resolver = host.speakers();
+    match resolver.without_catalog(secret)? {
         Some(known) => Ok(known),
-        None => speakers.identify(view.store.acl(), secret, host.unix_ms()),
+        None => resolver.identify(view.store.acl(), secret, host.unix_ms()),
     }
 }
 
 /// The permissions with which a scope is read, from this server's own state. The token of a prepared query, if it has
 /// one, takes the place of the caller's.
-pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<May, Stranger> {
+pub(crate) fn permissions_for_scope<H: Host>(
+    host: &H,
+    view: &View,
+    scope: &Scope,
+    token: &str,
+) -> Result<May, Stranger> {
     let own = match scope {
-        Scope::Prepared(name) => own_token(&view.store, name),
+        Scope::Prepared(name) => prepared_query_token(&view.store, name),
         _ => None,
     };
     Ok(identify_here(host, view, own.as_deref().unwrap_or(token))?.may.clone())
 }
 
 /// The token stored in a prepared query, which applies to everyone who executes it.
-fn own_token(store: &Store, query: &str) -> Option<String> {
+fn prepared_query_token(store: &Store, query: &str) -> Option<String> {
     query::resolve(store, query).map(|query| query.token).filter(|token| !token.is_empty())
 }
 
@@ -74,8 +79,8 @@ pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
-    let speakers = host.speakers();
-    if let Some(known) = speakers.without_catalog(secret)? {
+    let resolver = host.speakers();
+    if let Some(known) = resolver.without_catalog(secret)? {
         return Ok(Some(known));
     }
     if host.facts().config.server {
@@ -84,19 +89,19 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         {
             return Ok(Some(Arc::new(response?.into())));
         }
-        let found = speakers.identify(view.store.acl(), secret, host.unix_ms());
+        let found = resolver.identify(view.store.acl(), secret, host.unix_ms());
         if found.is_err() && view.store.defers_to_consul() && Box::pin(consul::await_token(host, secret)).await {
             return identify_here(host, &host.view(), secret).map(Some);
         }
         return found.map(Some);
     }
     let requested = host.now();
-    if let Some((caller, true)) = speakers.told(secret, requested, host.unix_ms()) {
+    if let Some((caller, true)) = resolver.told(secret, requested, host.unix_ms()) {
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
     let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
-    response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
+    response.and_then(|(response, age)| resolver.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 
 /// Resolves a token at the presumed leader, unless that is this server.
@@ -126,7 +131,9 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
         let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
             Ok(Some(response)) => rpc::decode(&response).ok(),
             // Earlier releases report no age.
-            Ok(None) => host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|told| (told, Duration::ZERO)),
+            Ok(None) => {
+                host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|response| (response, Duration::ZERO))
+            }
             Err(_) => None,
         };
         if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
@@ -140,22 +147,22 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
 /// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
 /// secrets.
 pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
-    permitted_here(host, view, secret, Resource::Acl, "")
+    require_write(host, view, secret, Resource::Acl, "")
 }
 
 /// Checks in this server's state that a token has `node:write` on this node.
-pub(crate) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
-    permitted_here(host, view, secret, Resource::Node, node)?;
+pub(crate) fn authorize_node_write<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+    require_write(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
-    permitted_here(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
+    require_write(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }
 
-fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, name: &str) -> Result<(), String> {
+fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resource, name: &str) -> Result<(), String> {
     if !host.speakers().enabled() {
         return Ok(());
     }
-    let caller = identify_here(host, view, secret).map_err(|stranger| stranger.to_string())?;
-    caller.may.ask(Access::Write, what, name).map_err(|right| caller.lacks(&right))
+    let caller = identify_here(host, view, secret).map_err(|error| error.to_string())?;
+    caller.may.ask(Access::Write, resource, name).map_err(|right| caller.lacks(&right))
 }
 
 /// Identifies the caller and checks the route's permission. Also returns the view that decided, which may be newer than
@@ -172,7 +179,7 @@ pub(crate) async fn route<H: Host>(
         return Ok((host.speakers().anyone(), view));
     }
     // A follower may lag, so it confirms its state with a quorum once before it refuses.
-    let mut asked = !host.facts().config.server || view.leading;
+    let mut is_confirmed = !host.facts().config.server || view.leading;
     loop {
         let refused = match identify(host, &view, &request.secret).await {
             Ok(caller) => {
@@ -182,16 +189,16 @@ pub(crate) async fn route<H: Host>(
                     Err(right) => denied(&caller, &right, request.route.permission),
                 }
             }
-            Err(why) => stranger(why, request.route.permission),
+            Err(reason) => stranger(reason, request.route.permission),
         };
-        if std::mem::replace(&mut asked, true) {
+        if std::mem::replace(&mut is_confirmed, true) {
             return Err(Attempt::Done(refused));
         }
         match current(host, request.deadline).await {
             Ok(newer) => view = newer,
             // Entries may have arrived meanwhile.
             Err(_) if view.caught_up => view = host.view(),
-            Err(why) => return Err(Attempt::Unserved(why)),
+            Err(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
 }
@@ -204,19 +211,19 @@ pub(crate) async fn read<H: Host>(
     caller: &Speaker,
     permission: Permission,
 ) -> Result<(), Reply> {
-    let speakers = host.speakers();
-    if !speakers.enabled() {
+    let resolver = host.speakers();
+    if !resolver.enabled() {
         return Ok(());
     }
     read.may = caller.may.clone();
     let Subject::Catalog(query) = &read.subject else { return Ok(()) };
     query
-        .permit(&view.store, &caller.may, speakers.config().list_keys)
+        .permit(&view.store, &caller.may, resolver.config().list_keys)
         .map_err(|refused| refused_read(refused, caller, permission))?;
     if let Query::Execute(execution) = query
-        && let Some(token) = own_token(&view.store, &execution.name)
+        && let Some(token) = prepared_query_token(&view.store, &execution.name)
     {
-        read.may = identify(host, view, &token).await.map_err(|why| stranger(why, permission))?.may.clone();
+        read.may = identify(host, view, &token).await.map_err(|reason| stranger(reason, permission))?.may.clone();
     }
     Ok(())
 }
@@ -233,7 +240,8 @@ pub(crate) async fn after_wait<H: Host>(
         return Ok(true);
     }
     let before = std::mem::take(&mut read.may);
-    let caller = identify(host, view, &request.secret).await.map_err(|why| stranger(why, request.route.permission))?;
+    let caller =
+        identify(host, view, &request.secret).await.map_err(|reason| stranger(reason, request.route.permission))?;
     self::read(host, view, read, &caller, request.route.permission).await?;
     Ok(read.may == before)
 }
@@ -254,16 +262,16 @@ fn refused_read(refused: Denied, caller: &Speaker, permission: Permission) -> Re
 ///
 /// # Errors
 /// A refusal if the index in the file is not that of the last bootstrap.
-pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
+pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
     let since = host.view().store.acl().bootstrapped();
     let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
     match host.reset_file(since).filter(|_| since != Index(0)) {
-        Some(said) if said != since => {
-            let why = format!("Invalid bootstrap reset index (specified {said}, reset index: {since})");
-            Err(Reply::text(500, why))
+        Some(specified) if specified != since => {
+            let reason = format!("Invalid bootstrap reset index (specified {specified}, reset index: {since})");
+            Err(Reply::text(500, reason))
         }
-        said => {
-            *reset = said;
+        specified => {
+            *reset = specified;
             Ok(())
         }
     }

@@ -26,13 +26,13 @@ pub enum By<'a> {
 
 /// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for the commands of
 /// anti-entropy. `on_retry` is called once if the first attempt fails.
-pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl Fn() + Sync) -> Pushed {
+pub async fn submit<H: Host>(host: &H, command: Command, submitter: By<'_>, on_retry: impl Fn() + Sync) -> Pushed {
     let until = host.now() + CALL_TIMEOUT;
-    let told = AtomicBool::new(false);
+    let has_failed = AtomicBool::new(false);
     let attempt = async || {
-        let attempt = propose(host, &command, by, 0, until).await;
-        if !matches!(attempt, Attempt::Done(_)) && !told.swap(true, Ordering::Relaxed) {
-            held();
+        let attempt = propose(host, &command, submitter, 0, until).await;
+        if !matches!(attempt, Attempt::Done(_)) && !has_failed.swap(true, Ordering::Relaxed) {
+            on_retry();
         }
         attempt
     };
@@ -43,9 +43,13 @@ pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl 
 }
 
 /// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
-pub(crate) async fn step<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<Option<Outcome>, Unserved> {
+pub(crate) async fn submit_for_client<H: Host>(
+    host: &H,
+    command: &Command,
+    submitter: By<'_>,
+) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    let outcome = repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?;
+    let outcome = repeat(host, 0, Operation::Repeatable, || propose(host, command, submitter, 0, until)).await?;
     Ok(outcome.map(Filtered::into_inner))
 }
 
@@ -54,7 +58,7 @@ pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Subm
     let Submission { command, hops, budget_ms, token } = submission;
     match propose(host, &command, By::Token(&token), hops, deadline(host, budget_ms)).await {
         Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
-        Attempt::Unserved(why) => Submitted::Unserved(why),
+        Attempt::Unserved(reason) => Submitted::Unserved(reason),
         Attempt::Lost => Submitted::Unknown,
     }
 }
@@ -63,32 +67,32 @@ pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Subm
 async fn propose<H: Host>(
     host: &H,
     command: &Command,
-    by: By<'_>,
+    submitter: By<'_>,
     hops: u8,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
     let servers = match elsewhere(host, place_write(&host.view()), hops) {
         Ok(Some(servers)) => servers,
-        Ok(None) => return propose_here(host, command, by, deadline).await,
-        Err(why) => return Attempt::Unserved(why),
+        Ok(None) => return propose_here(host, command, submitter, deadline).await,
+        Err(reason) => return Attempt::Unserved(reason),
     };
-    let token = match by {
+    let token = match submitter {
         By::Leader => String::new(),
         By::Token(token) => token.to_owned(),
     };
     let budget_ms = budget_ms(host, deadline);
     let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
-    let asked = try_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
-    asked.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
+    let attempts = try_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
+    attempts.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
 }
 
 async fn propose_here<H: Host>(
     host: &H,
     command: &Command,
-    by: By<'_>,
+    submitter: By<'_>,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
-    let caller = match by {
+    let caller = match submitter {
         By::Leader => Ok(host.speakers().anyone()),
         By::Token(secret) => identify_here(host, &host.view(), secret),
     };
@@ -97,9 +101,9 @@ async fn propose_here<H: Host>(
             .await
             .map_or_else(|answer| not_applied(&answer), Attempt::Done),
         // A leader without a lease may have a successor that knows the token.
-        Err(stranger) => match trusted(host, host.view(), Consistency::Default, deadline).await {
-            Ok(_) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
-            Err(why) => Attempt::Unserved(why),
+        Err(error) => match trusted(host, host.view(), Consistency::Default, deadline).await {
+            Ok(_) => Attempt::Done(Filtered::outcome(acl::unknown(error), &May::nothing())),
+            Err(reason) => Attempt::Unserved(reason),
         },
     }
 }
@@ -111,7 +115,7 @@ async fn propose_at<H: Host>(
 ) -> Result<Attempt<Filtered<Outcome>>, Failed> {
     host.forward_command(server, submission).await.map(|submitted| match submitted {
         Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
-        Submitted::Unserved(why) => Attempt::Unserved(why),
+        Submitted::Unserved(reason) => Attempt::Unserved(reason),
         Submitted::Unknown => Attempt::Lost,
     })
 }

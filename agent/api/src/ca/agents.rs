@@ -107,23 +107,23 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
 }
 
 /// Generates a self-signed CA.
-pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
+pub fn found(options: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let serial = serial()?;
     let mut params = CertificateParams::default();
-    valid_for(&mut params, new.days, unix_s);
+    valid_for(&mut params, options.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial));
-    params.distinguished_name = match new.name.as_str() {
+    params.distinguished_name = match options.name.as_str() {
         "" => named(&format!("Consul Agent CA {}", u128::from_be_bytes(serial))),
         name => named(name),
     };
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    if let Some(id) = new.trust_domain {
+    if let Some(id) = options.trust_domain {
         params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(format!("spiffe://{}", trust_domain(id)))?)];
     }
-    if !new.domains.is_empty() {
-        let permitted_subtrees = new.domains.iter().cloned().map(GeneralSubtree::DnsName).collect();
+    if !options.domains.is_empty() {
+        let permitted_subtrees = options.domains.iter().cloned().map(GeneralSubtree::DnsName).collect();
         params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     }
     let certificate = params.self_signed(&key)?;
@@ -135,15 +135,15 @@ pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
 ///
 /// # Errors
 /// [`NotSigned`], also when the authority may not sign for these names.
-pub fn certify(new: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
+pub fn certify(options: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
     let key = PrivateKey::from_pem(&authority.key).or(Err(NotSigned::Key))?;
     let roots = lictor_pki::certificates(authority.certificate.as_bytes());
-    let attempts = roots.iter().map(|root| sign(new, root, &key, unix_s));
+    let attempts = roots.iter().map(|root| sign(options, root, &key, unix_s));
     attempts.min_by_key(Result::is_err).unwrap_or(Err(NotSigned::Certificate))
 }
 
 fn sign(
-    new: &NewCertificate,
+    options: &NewCertificate,
     root: &CertificateDer<'static>,
     ca_key: &PrivateKey,
     unix_s: u64,
@@ -153,26 +153,26 @@ fn sign(
         IssueError::KeyMismatch => NotSigned::NotCovered(InconsistentKeys::KeyMismatch.into()),
     })?;
     let mut params = CertificateParams::default();
-    valid_for(&mut params, new.days, unix_s);
+    valid_for(&mut params, options.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
-    params.distinguished_name = named(new.names.first().map_or("", String::as_str));
-    for name in &new.names {
+    params.distinguished_name = named(options.names.first().map_or("", String::as_str));
+    for name in &options.names {
         let written = Ia5String::try_from(name.as_str()).map_err(|_bad| NotSigned::Name(name.clone()))?;
         params.subject_alt_names.push(SanType::DnsName(written));
     }
-    params.subject_alt_names.extend(new.addresses.iter().copied().map(SanType::IpAddress));
+    params.subject_alt_names.extend(options.addresses.iter().copied().map(SanType::IpAddress));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-    if new.for_agents {
+    if options.for_agents {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     let key = generate()?;
     let certificate = issuer.sign(params, &PublicKey(&key.public))?;
-    covered(root, &certificate, unix_s)?;
+    verify_chain(root, &certificate, unix_s)?;
     Ok(Pair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
 }
 
 /// Verifies the certificate against the root, as a peer would.
-fn covered(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
+fn verify_chain(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
     TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(NotSigned::NotCovered)
 }
@@ -212,8 +212,8 @@ mod tests {
         let ca = authority(&[]);
         let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
         let der = |pair: &Pair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
-        assert!(covered(&der(&ca), &der(&signed), NOW - SKEW).is_ok());
-        assert!(covered(&der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
+        assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW).is_ok());
+        assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
     }
 
     #[test]

@@ -123,8 +123,8 @@ impl ClientCache {
         let has_existed = self.lock().has_existed(scope);
         let cached = self.lock().last(scope, host.now()).filter(|_| has_existed);
         // Random names are not worth a subscription, and are rarely repeated.
-        let wanted = cached.is_some() || (fetched.is_some() && (has_existed || is_repeated));
-        if wanted && !max_age.is_zero() {
+        let should_subscribe = cached.is_some() || (fetched.is_some() && (has_existed || is_repeated));
+        if should_subscribe && !max_age.is_zero() {
             self.want(|entries| entries.want(scope.clone(), host.now()));
         }
         let ttl = if fetched.is_some() { host.speakers().config().ttl.max(STALE) } else { STALE };

@@ -61,7 +61,7 @@ pub(crate) fn refresh_wait<H: Host>(host: &H) -> Duration {
 pub(crate) fn check_token<H: Host>(host: &H, token: &str, reply: &Reply) {
     if ResponseKind::of(reply) == ResponseKind::TokenError
         && !ResponseMeta::of(reply).is_outdated()
-        && permissions(host, token).is_some()
+        && cached_permissions(host, token).is_some()
         && let Some(mut entries) = entries(host)
     {
         entries.remove_responses(|other| other == token);
@@ -83,7 +83,7 @@ fn entries<H: Host>(host: &H) -> Option<MutexGuard<'_, Entries>> {
 }
 
 /// A token's last known permissions, unless it has expired or is known to be deleted.
-fn permissions<H: Host>(host: &H, token: &str) -> Option<May> {
+fn cached_permissions<H: Host>(host: &H, token: &str) -> Option<May> {
     if !host.speakers().enabled() {
         return Some(May::default());
     }
@@ -229,9 +229,14 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 if meta.kind == ResponseKind::ServerError || (is_incomplete && may_still_hold()) {
                     return;
                 }
-                permissions(host, &request.secret)
-                    .filter(|_| !is_incomplete)
-                    .and_then(|may| CachedResponse::new(&*self.whole(reply, &may)?, may, sent..=evaluated, host.now()))
+                cached_permissions(host, &request.secret).filter(|_| !is_incomplete).and_then(|permissions| {
+                    CachedResponse::new(
+                        &*self.merged_reply(reply, &permissions)?,
+                        permissions,
+                        sent..=evaluated,
+                        host.now(),
+                    )
+                })
             }
         };
         if let Some(mut entries) = entries(host).filter(|_| response.is_some() || !meta.is_outdated()) {
@@ -245,24 +250,24 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         self.request.call.params.get(buckets::PARAMETER).is_some_and(|tags| !tags.is_empty())
     }
 
-    fn whole<'r>(&self, reply: &'r Reply, may: &May) -> Option<Cow<'r, Reply>> {
+    fn merged_reply<'r>(&self, reply: &'r Reply, permissions: &May) -> Option<Cow<'r, Reply>> {
         if !self.wants_changes() {
             return Some(Cow::Borrowed(reply));
         }
-        let (cached, _) = entries(self.host)?.response(&self.key, may, self.host.now())?;
+        let (cached, _) = entries(self.host)?.response(&self.key, permissions, self.host.now())?;
         Some(Cow::Owned(Reply { body: buckets::merge(&cached.body, &reply.body)?.into(), ..reply.clone() }))
     }
 
     /// Whether the token was confirmed within `acl.token_ttl`. The TTL of roles is ignored: at 0, it would cost every
     /// read a second request.
     fn has_recent_permissions(&self) -> bool {
-        let speakers = self.host.speakers();
-        let confirmed = speakers.confirmed(&self.request.secret);
-        !speakers.enabled() || confirmed.is_some_and(|at| self.host.now().since(at) < speakers.config().ttl)
+        let resolver = self.host.speakers();
+        let confirmed = resolver.confirmed(&self.request.secret);
+        !resolver.enabled() || confirmed.is_some_and(|at| self.host.now().since(at) < resolver.config().ttl)
     }
 
     fn response(&self) -> Option<(Reply, Duration)> {
-        let permissions = permissions(self.host, &self.request.secret).filter(|_| !self.wants_changes())?;
+        let permissions = cached_permissions(self.host, &self.request.secret).filter(|_| !self.wants_changes())?;
         entries(self.host)?.response(&self.key, &permissions, self.host.now())
     }
 
@@ -273,8 +278,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     }
 
     fn last_view(&self) -> Option<(Read, CachedRows)> {
-        let speakers = self.host.speakers();
-        if speakers.enabled() && self.request.secret != speakers.secret_for_dns() {
+        let resolver = self.host.speakers();
+        if resolver.enabled() && self.request.secret != resolver.secret_for_dns() {
             return None;
         }
         let (scope, read) = self.view_read()?;

@@ -220,22 +220,25 @@ async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, form
     let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
     let mut view = Some(host.view()).filter(|view| view.caught_up)?;
     loop {
-        let Ok(may) = authorize::reader(host, &view, scope, token) else {
+        let Ok(permissions) = authorize::permissions_for_scope(host, &view, scope, token) else {
             return Some(Response::without_rows(view, Content::Denied(scope.clone())));
         };
         // A waiting watch must not keep an old catalog in memory.
         drop(view);
-        let found = match wait(host, format.subject(watch), known.unwrap_or_default().0, may.clone(), timeout).await {
-            Ok(found) => found,
-            Err(Unheard::Full(_)) => {
-                return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
-            }
-            Err(_) => return None,
-        };
+        let found =
+            match wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout).await {
+                Ok(found) => found,
+                Err(Unheard::Full(_)) => {
+                    return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+                }
+                Err(_) => return None,
+            };
         view = found.view;
         let version = found.index.0;
         // The permissions may have changed during the wait.
-        if known.is_none_or(|(known, _)| known != version) && authorize::reader(host, &view, scope, token) == Ok(may) {
+        if known.is_none_or(|(known, _)| known != version)
+            && authorize::permissions_for_scope(host, &view, scope, token) == Ok(permissions)
+        {
             let (content, rows) = format.content(watch, version, &found.encoded.body)?;
             return Some(Response { view, content, rows });
         }
@@ -246,7 +249,7 @@ async fn wait<H: Host>(
     host: &H,
     subject: Subject,
     version: u64,
-    may: May,
+    permissions: May,
     timeout: Duration,
 ) -> Result<Found, Unheard> {
     let read = Read {
@@ -254,19 +257,19 @@ async fn wait<H: Host>(
         encoding: Encoding::default(),
         consistency: Consistency::Stale,
         blocking: Some(Blocking { min_index: Index(version), wait: timeout }),
-        may,
+        may: permissions,
     };
     host.wait(&read, host.now() + timeout).await
 }
 
 /// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it. `None`:
 /// this server cannot serve it.
-pub async fn changes<H: Host>(host: &H, followed: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let Response { view, content, rows } = next_change(host, followed, token, Format::Rows).await?;
-    let news = match content {
+pub async fn changes<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
+    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows).await?;
+    let update = match content {
         Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
         _ if authorize::identify_here(host, &view, token).is_err() => News::Unknown,
-        _ => News::Refused { scope: followed.scope.clone() },
+        _ => News::Refused { scope: watch.scope.clone() },
     };
-    Some(write_news(&news, &rows))
+    Some(write_news(&update, &rows))
 }

@@ -5,7 +5,7 @@
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
 use crate::forward::{
-    CALL_TIMEOUT, Placement, RequestContext, WAITED_MIN, current, pass_to_leader, place_write, still_leads, trusted,
+    BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, current, forward_to_leader, place_write, still_leads, trusted,
 };
 use crate::host::{Attempt, Host, large_size, sleep, unless};
 use crate::hub::{Found, Unheard};
@@ -33,9 +33,9 @@ pub(super) async fn catch_up<H: Host>(
     if host.reach(index, deadline).await {
         return Ok(true);
     }
-    match (current(host, host.now() + WAITED_MIN).await, place_write(&host.view())) {
+    match (current(host, host.now() + BLOCKED_MIN).await, place_write(&host.view())) {
         (Ok(view), _) => Ok(view.applied >= log_index(&view.store)),
-        (Err(_), Placement::There(leader)) => Err(pass_to_leader(host, request, leader).await),
+        (Err(_), Placement::There(leader)) => Err(forward_to_leader(host, request, leader).await),
         (Err(_), _) => Err(Attempt::Unserved(Unserved::NotCaughtUp)),
     }
 }
@@ -48,44 +48,47 @@ pub(super) async fn wait<H: Host>(
     blocking: Blocking,
 ) -> Result<Found, Attempt<Reply>> {
     let until = request.begun + blocking.wait + host.rng().span(blocking.wait / 16);
-    let replicated = matches!(read.subject, Subject::Catalog(_));
+    let is_replicated = matches!(read.subject, Subject::Catalog(_));
     // A direct client gets one early response when the leader is lost. If the view is already outdated when its query
     // arrives, the client has retried, and waits here.
-    let stays = request.hops == 0 && host.view().is_outdated(host.now());
+    let waits_here = request.hops == 0 && host.view().is_outdated(host.now());
     loop {
-        let ahead = host.view().leader_ahead(host.now()).filter(|_| replicated);
+        let ahead = host.view().leader_ahead(host.now()).filter(|_| is_replicated);
         if let Some(leader) = ahead
-            && let done @ Attempt::Done(_) = pass_to_leader(host, request, leader).await
+            && let done @ Attempt::Done(_) = forward_to_leader(host, request, leader).await
         {
             return Err(done);
         }
-        let found = host.wait(read, until).await.map_err(unanswered)?;
-        if !replicated {
+        let found = host.wait(read, until).await.map_err(wait_failure)?;
+        if !is_replicated {
             return Ok(found);
         }
         let now = host.now();
-        let has_fallen = found.index < blocking.min_index && blocking.min_index < found.view.store.restore_index();
-        if has_fallen && now < request.begun + CATCH_UP_TIMEOUT {
+        let index_has_fallen =
+            found.index < blocking.min_index && blocking.min_index < found.view.store.restore_index();
+        if index_has_fallen && now < request.begun + CATCH_UP_TIMEOUT {
             // A restore has lowered the index, and a client that keeps its old one would retry in a tight loop.
             // Evaluate again after the delay, because the lease in this result will have expired by then.
             sleep(host, (request.begun + CATCH_UP_TIMEOUT).since(now)).await;
             continue;
         }
         // The hub ends waits early, without a change, when this server's view is outdated.
-        let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
+        let is_released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
-            if released && (stays || found.view.leader_ahead(now).is_some() || regains_leader(host, request).await) {
+            if is_released
+                && (waits_here || found.view.leader_ahead(now).is_some() || regains_leader(host, request).await)
+            {
                 continue;
             }
             return Ok(found);
         }
         match place_write(&found.view) {
-            Placement::Here if released => {
+            Placement::Here if is_released => {
                 trusted(host, found.view, read.consistency, now + CALL_TIMEOUT).await.map_err(Attempt::Unserved)?;
             }
             Placement::Here => return Ok(found),
-            Placement::There(leader) => return Err(pass_to_leader(host, request, leader).await),
-            Placement::Nowhere(why) => return Err(Attempt::Unserved(why)),
+            Placement::There(leader) => return Err(forward_to_leader(host, request, leader).await),
+            Placement::Nowhere(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
 }
@@ -100,8 +103,8 @@ async fn regains_leader<H: Host>(host: &H, request: &RequestContext<'_>) -> bool
     has_leader()
 }
 
-fn unanswered(unheard: Unheard) -> Attempt<Reply> {
-    match unheard {
+fn wait_failure(error: Unheard) -> Attempt<Reply> {
+    match error {
         Unheard::Full(full) => Attempt::Done(Reply::text(429, full.to_string())),
         Unheard::Stopped => Attempt::Unserved(Unserved::Unreachable),
     }
@@ -133,7 +136,7 @@ async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Att
     let found = unless(sleep(host, CALL_TIMEOUT), host.wait(&read, until)).await;
     let found = match found.ok_or(Attempt::Unserved(Unserved::Busy))? {
         Err(Unheard::Full(_)) => return Ok(None),
-        found => found.map_err(unanswered)?,
+        found => found.map_err(wait_failure)?,
     };
     if read.consistency != Consistency::Stale {
         still_leads(&found.view).map_err(Attempt::Unserved)?;

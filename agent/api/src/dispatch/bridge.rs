@@ -41,13 +41,13 @@ pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     let failed = |text: String| Attempt::Done(Reply::text(500, text));
     let view = match current(host, request.deadline).await {
         Ok(view) => view,
-        Err(why) => return Attempt::Unserved(why),
+        Err(reason) => return Attempt::Unserved(reason),
     };
     let Some(state) = host.state().and_then(|state| state.bridge()) else {
         return failed(BridgeError::NotRunning.to_string());
     };
     let bridge = view.store.bridge().map(|bridge| &**bridge);
-    let status = status(bridge, &state.findings(), host.now());
+    let status = report_status(bridge, &state.findings(), host.now());
     let action = request.route.pattern.template().rsplit('/').next();
     let command = match (request.route.method, action, bridge.map(|bridge| (bridge, bridge.phase()))) {
         (Method::Get, ..) => {
@@ -76,14 +76,14 @@ pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     match command {
         Ok(command) => proposed(host.write(command, request.deadline).await).map(|outcome| match outcome {
             Outcome::Matched(true) => Reply::empty(200),
-            Outcome::Refused(why) => Reply::text(500, refusal::text(&why)),
+            Outcome::Refused(reason) => Reply::text(500, refusal::text(&reason)),
             _ => Reply::text(500, "the bridge has changed meanwhile: try again"),
         }),
         Err(error) => failed(error.to_string()),
     }
 }
 
-fn status(bridge: Option<&Bridge>, findings: &Findings, now: Instant) -> Status {
+fn report_status(bridge: Option<&Bridge>, findings: &Findings, now: Instant) -> Status {
     let phase = bridge.map_or("none", |bridge| match bridge.phase() {
         Phase::Running => "running",
         Phase::Holding | Phase::Importing => "finishing",
@@ -113,8 +113,8 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
         _ => {}
     }
     for address in connection.addresses.clone() {
-        let one = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
-        let consul = Consul::new(host, one).ok_or(BridgeError::NotRunning)?;
+        let single = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
+        let consul = Consul::new(host, single).ok_or(BridgeError::NotRunning)?;
         let failed = |error| BridgeError::Consul(lictor_base::redact::url(&address), error);
         consul.verify_access().await.map_err(failed)?;
         // The address must be a server's: a client agent filters its member list by cached permissions.

@@ -11,7 +11,7 @@ use lictor_catalog::{Command, Store};
 use lictor_config::signing::CaSettings;
 
 /// The CA as `store` has it; `None` if this host has no client for Vault.
-pub(crate) fn of<'a, H: Host>(host: &'a H, store: &'a Store) -> Option<Ca<'a>> {
+pub(crate) fn from_store<'a, H: Host>(host: &'a H, store: &'a Store) -> Option<Ca<'a>> {
     let config = &host.facts().config;
     Some(Ca {
         vault: host.state()?.vault.as_ref()?,
@@ -30,7 +30,7 @@ pub(super) async fn configure<H: Host>(
     forced: bool,
 ) -> Attempt<Reply> {
     let view = host.view();
-    let Some(ca) = of(host, &view.store) else {
+    let Some(ca) = from_store(host, &view.store) else {
         return Attempt::Done(Reply::text(500, "this agent can neither contact Vault nor generate RSA keys"));
     };
     let command = match ca.configure(settings, forced).await {
@@ -40,6 +40,6 @@ pub(super) async fn configure<H: Host>(
     // The caller's token may have been deleted during the wait.
     match authorize::route(host, host.view(), request).await {
         Ok((caller, _)) => write(host, command, Grant::Token, WriteAnswer::Empty, &caller, request).await,
-        Err(ended) => ended,
+        Err(attempt) => attempt,
     }
 }

@@ -32,8 +32,8 @@ pub(super) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> 
 
 async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &CacheableRead<'_, H>) -> Attempt<Reply> {
     let wait = Wait::of(host, request);
-    let seen = wait.map(|wait| wait.index);
-    let is_new = |reply: &Reply| seen.is_none() || reply.index() > seen;
+    let client_index = wait.map(|wait| wait.index);
+    let is_new = |reply: &Reply| client_index.is_none() || reply.index() > client_index;
     loop {
         if (wait.is_none() || read.limits.is_cached)
             && let Some(reply) = read.current().filter(is_new)
@@ -56,7 +56,7 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
             busy @ Attempt::Unserved(Unserved::Busy) => return busy,
             failure => failure,
         };
-        let is_usable = |last: &Reply| is_new(last) || (read.limits.is_cached && last.index() == seen);
+        let is_usable = |last: &Reply| is_new(last) || (read.limits.is_cached && last.index() == client_index);
         let Some(last) = read.last().filter(is_usable) else { return failure };
         match wait.filter(|wait| !is_new(&last) && host.now() < wait.until) {
             Some(wait) => sleep(host, wait.until.since(host.now()).min(RETRY_INTERVAL)).await,
@@ -69,10 +69,10 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
 /// servers may be working, and only another datacenter slow.
 async fn fallback_timeout<H: Host>(host: &H, token: &str, size: usize) {
     let deadline = host.now() + FALLBACK_TIMEOUT + Duration::from_secs((size / RATE_MIN) as u64);
-    let rest = || sleep(host, deadline.since(host.now()));
+    let until_deadline = || sleep(host, deadline.since(host.now()));
     sleep(host, RETRY_INTERVAL).await;
-    unless(rest(), authorize::resolve(host, &host.view(), token)).await;
-    rest().await;
+    unless(until_deadline(), authorize::resolve(host, &host.view(), token)).await;
+    until_deadline().await;
 }
 
 /// Gets a response from the servers and caches it. Without a leader, a `?cached` read is retried as a stale read.

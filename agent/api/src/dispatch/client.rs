@@ -1,7 +1,7 @@
 //! Forwards a client agent's request, and decides whether to trust the response of a server that has lost its leader.
 
 use crate::call::Reply;
-use crate::forward::{RequestContext, Wait, pass_to, servers, servers_from_leader, try_each};
+use crate::forward::{RequestContext, Wait, forward_to, servers, servers_from_leader, try_each};
 use crate::host::{Attempt, Host};
 use crate::http::acl::stranger;
 use crate::http::meta::{CUT_OFF_AGE, LAST_CONTACT, ResponseMeta};
@@ -51,15 +51,15 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
 async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     // Locks, because the closure is `Fn` and its future must be `Send`. The attempts do not run concurrently.
     let refusal = &Mutex::new(None);
-    let unreached = &OnceLock::new();
-    let ask = |server| async move {
-        let reply = match pass_to(host, request, server).await? {
+    let unreachable_reply = &OnceLock::new();
+    let send = |server| async move {
+        let reply = match forward_to(host, request, server).await? {
             Attempt::Done(reply) => reply,
             unserved => return Ok(unserved),
         };
         // Another server may reach that datacenter.
         if is_unreached(&reply) {
-            let _ = unreached.set(reply);
+            let _ = unreachable_reply.set(reply);
             return Err(Failed::NotSent);
         }
         let meta = ResponseMeta::of(&reply);
@@ -78,18 +78,18 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
     let any_server =
         request.call.params.has("stale") || request.call.params.has("max_stale") || Wait::of(host, request).is_some();
     let local = || if any_server { servers(host) } else { servers_from_leader(host) };
-    let asked =
-        try_each(wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), ask).await;
+    let result =
+        try_each(wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), send).await;
     let is_stale = request.call.params.has("stale");
     // A server without a leader also returns a stale blocking query unserved, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, request).is_some();
     let refusal = lock(refusal).take();
-    if matches!(asked, Ok(Attempt::Unserved(_)) | Err(_))
-        && let Some(reply) = unreached.get()
+    if matches!(result, Ok(Attempt::Unserved(_)) | Err(_))
+        && let Some(reply) = unreachable_reply.get()
     {
         return Attempt::Done(reply.clone());
     }
-    match (asked, refusal) {
+    match (result, refusal) {
         // Another server may know the token, and only wait for an election.
         (Ok(Attempt::Unserved(Unserved::NoLeader)), _) if needs_leader => Attempt::Unserved(Unserved::NoLeader),
         (Ok(Attempt::Unserved(_)) | Err(_), Some(refusal)) => Attempt::Done(refusal),

@@ -93,7 +93,7 @@ fn get<'a, H: Host>(
 }
 
 /// Reads from the leader, or else from any server.
-async fn read_soon<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
+async fn read_with_fallback<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
     let current = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params.clone())).await;
     if let Some(reply) = current.filter(|reply| ResponseMeta::of(reply).kind != ResponseKind::ServerError) {
         return reply;
@@ -116,7 +116,7 @@ async fn authorization<H: Host>(
     let mut params = Params::default();
     params.push("by", "destination");
     params.push("name", qualified_name(destination));
-    let reply = read_soon(host, request, MATCH, params).await;
+    let reply = read_with_fallback(host, request, MATCH, params).await;
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
@@ -151,7 +151,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
             let (path, params) = defaults_request(&registered, &proxy);
             let reply = match response.take() {
                 Some(reply) => reply,
-                None => read_soon(host, request, &path, params.clone()).await,
+                None => read_with_fallback(host, request, &path, params.clone()).await,
             };
             let meta = ResponseMeta::of(&reply);
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {

@@ -34,7 +34,7 @@ const MIRROR_POLLS: u32 = 30;
 const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
 
-pub(super) fn has_home_of(route: &Route) -> bool {
+pub(super) fn owns_route(route: &Route) -> bool {
     route.is_among(&REMOTE) || (!route.only_reads() && (route.is_among(&COPIED) || route.is_among(&[CA, CATALOG])))
 }
 
@@ -143,14 +143,14 @@ fn sequencer(reply: Reply) -> Reply {
     let Ok([row]) = serde_json::from_slice::<[Value; 1]>(&reply.body) else {
         return Reply::text(500, "Consul's response is not understood");
     };
-    let held = || {
+    let lock_body = || {
         let key = row["Key"].as_str()?;
         let lock_index = row["LockIndex"].as_u64()?;
         let session = row["Session"].as_str()?;
         let sequencer = Sequencer { key: key.to_owned(), lock_index, session: session.parse().ok()? }.to_string();
         Some(json!({"Sequencer": sequencer, "Key": key, "LockIndex": lock_index, "Session": session}).to_string())
     };
-    match held() {
+    match lock_body() {
         Some(body) => reply.body(body),
         None => Reply { status: 404, ..reply.body("") },
     }

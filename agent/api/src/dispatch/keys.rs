@@ -5,7 +5,7 @@
 
 use crate::authorize;
 use crate::call::{Act, Reply};
-use crate::forward::{CALL_TIMEOUT, RequestContext, pass};
+use crate::forward::{CALL_TIMEOUT, RequestContext, forward_to_any};
 use crate::host::{Attempt, Host};
 use crate::http::keyring::{self, Pool};
 use crate::rpc::wan::{Keys, Request, WanError};
@@ -20,30 +20,30 @@ use lictor_gossip::{KeyOrder, KeyRefused};
 pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let facts = host.facts();
     let Some(federation) = federated(host) else {
-        return pass(host, request, federated_servers(host)).await;
+        return forward_to_any(host, request, federated_servers(host)).await;
     };
     let datacenters = [vec![facts.config.datacenter.clone()], federation.by_distance()].concat();
     let order = match keyring::order(request.call, &datacenters) {
         Ok(order) => order,
         Err(refusal) => return Attempt::Done(refusal),
     };
-    let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
+    let mut pools = run_everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
     if order != KeyOrder::List {
         for holder in pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()) {
-            try_out(&order, holder);
+            dry_run(&order, holder);
         }
         if pools.iter().all(Pool::is_complete) {
-            pools = everywhere(host, &datacenters, &order, &request.secret).await;
+            pools = run_everywhere(host, &datacenters, &order, &request.secret).await;
         }
     }
     Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, request.call))
 }
 
 /// If a member would refuse the operation, replaces its keys with the reason.
-fn try_out(order: &KeyOrder, holder: &mut Holder) {
+fn dry_run(order: &KeyOrder, holder: &mut Holder) {
     let refusal = match &holder.keys {
         Ok(keys) => order.check(keys).err(),
-        Err(why) => (*why == KeyRefused::Empty.to_string()).then_some(KeyRefused::Off),
+        Err(reason) => (*reason == KeyRefused::Empty.to_string()).then_some(KeyRefused::Off),
     };
     if let Some(refusal) = refusal {
         holder.keys = Err(refusal.to_string());
@@ -51,10 +51,10 @@ fn try_out(order: &KeyOrder, holder: &mut Holder) {
 }
 
 /// Runs the operation in all of these datacenters concurrently. The results are in the same order.
-async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
+async fn run_everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
     let pool = async |datacenter: &String| {
         let members = if *datacenter == host.facts().config.datacenter {
-            here(host, order.clone()).await
+            run_locally(host, order.clone()).await
         } else {
             let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
             request(host, datacenter, keys, CALL_TIMEOUT).await
@@ -66,7 +66,7 @@ async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder,
     join_all(datacenters.iter().map(pool)).await
 }
 
-async fn here<H: Host>(host: &H, order: KeyOrder) -> Result<Vec<Keys>, WanError> {
+async fn run_locally<H: Host>(host: &H, order: KeyOrder) -> Result<Vec<Keys>, WanError> {
     let Answer::Keys { holders, .. } = host.act(Act::Keys(order), host.now() + CALL_TIMEOUT).await else {
         return Err(Unserved::Busy.into());
     };
@@ -82,5 +82,5 @@ pub(crate) async fn serve<H: Host>(host: &H, order: KeyOrder, token: &str) -> Re
         authorize::identify(host, &host.view(), token).await.map_err(|error| WanError::Denied(error.to_string()))?;
     let access = if order == KeyOrder::List { Access::Read } else { Access::Write };
     caller.may.ask(access, Resource::Keyring, "").map_err(|right| WanError::Denied(caller.lacks(&right)))?;
-    here(host, order).await
+    run_locally(host, order).await
 }

@@ -23,7 +23,8 @@ use crate::acl::Who;
 use crate::authorize::{self, Grant};
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::{
-    Placement, RequestContext, Wait, deadline, given_up, outcome_unknown, pass_to_leader, place, repeat_blocking,
+    Placement, RequestContext, Wait, deadline, forward_to_leader, given_up, outcome_unknown, place,
+    with_blocking_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::http::route::{Body, Route, ServedBy};
@@ -143,7 +144,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             Answered::Unserved(Unserved::Busy)
         }
         Ok(reply) => Answered::Reply(client::with_age(host, reply)),
-        Err(why) => Answered::Unserved(why),
+        Err(reason) => Answered::Unserved(reason),
     }
 }
 
@@ -162,10 +163,10 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
 /// Attempts a request, with retries, until it is served or given up.
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
-    let ended =
-        repeat_blocking(host, request.hops, request.operation(), blocks_until, || attempt(host, request)).await?;
+    let result =
+        with_blocking_retries(host, request.hops, request.operation(), blocks_until, || attempt(host, request)).await?;
     let mut reply =
-        ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
+        result.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
     if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {
         reply = answer::failed_remote_read(reply, request.route);
     }
@@ -183,7 +184,7 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         return Box::pin(cached::attempt(host, request)).await;
     }
     let mut view = host.view();
-    if view.store.defers_to_consul() && consul::has_home_of(request.route) {
+    if view.store.defers_to_consul() && consul::owns_route(request.route) {
         drop(view);
         if let Some(attempt) = Box::pin(consul::forward(host, request)).await {
             return attempt;
@@ -191,8 +192,8 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         view = host.view();
     }
     let (caller, view) = match authorize::route(host, view, request).await {
-        Ok(admitted) => admitted,
-        Err(ended) => return ended,
+        Ok(authorized) => authorized,
+        Err(result) => return result,
     };
     let plan = {
         let local = host.local();
@@ -205,15 +206,19 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
     };
     match place(&plan, &view) {
         Placement::Here => {}
-        Placement::There(leader) => return pass_to_leader(host, request, leader).await,
-        Placement::Nowhere(why) => return Attempt::Unserved(why),
+        Placement::There(leader) => return forward_to_leader(host, request, leader).await,
+        Placement::Nowhere(reason) => return Attempt::Unserved(reason),
     }
     match plan {
         Plan::Answer(reply) => Attempt::Done(reply),
         Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
         Plan::Read(read) => self::read(host, view, read, &caller, request).await,
-        Plan::Write(command, how) => write(host, command, Grant::Token, how, &caller, request).await,
-        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, &caller, request).await,
+        Plan::Write(command, response_kind) => {
+            write(host, command, Grant::Token, response_kind, &caller, request).await
+        }
+        Plan::Granted(command, response_kind) => {
+            write(host, command, Grant::Handler, response_kind, &caller, request).await
+        }
         // Boxed, so that this rare case does not make every waiting query larger.
         Plan::Act(action) => Box::pin(act(host, vec![action], &caller, request)).await,
         Plan::Acts(acts) => Box::pin(act(host, acts, &caller, request)).await,

@@ -43,20 +43,29 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
     let Some(node) = node.filter(|node| view.store.node(node).is_some()) else {
         return (!view.store.has_health_settings()).then(Vec::new);
     };
-    Some(view.store.services_of(node).filter(|one| view.store.is_protected(one)).map(|one| one.id.clone()).collect())
+    Some(
+        view.store
+            .services_of(node)
+            .filter(|instance| view.store.is_protected(instance))
+            .map(|instance| instance.id.clone())
+            .collect(),
+    )
 }
 
 pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
     let view = host.view();
-    let may = Noting::new(&caller.may);
+    let permissions = Noting::new(&caller.may);
     let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
-    let is_service = |name: &str| is_named("service", name) && may.service_read(name);
+    let is_service = |name: &str| is_named("service", name) && permissions.service_read(name);
     let is_selected = |check: &Check| {
         let has_service = || match &*check.service_name {
-            "" => !call.params.has("service") || view.store.services_of(&check.node).any(|one| is_service(&one.name)),
+            "" => {
+                !call.params.has("service")
+                    || view.store.services_of(&check.node).any(|instance| is_service(&instance.name))
+            }
             service => is_service(service),
         };
-        is_named("node", &check.node) && has_service() && may.node_read(&check.node)
+        is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
     };
     let mut polls = Vec::new();
     if let Some(mut tally) = host.state().map(|state| state.monitoring().tally()) {
@@ -67,9 +76,9 @@ pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
         }
     }
     for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
-        let node = view.store.node(&vote.monitor).filter(|node| may.node_read(&node.name));
+        let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));
         vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();
     }
     let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
-    if may.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }

@@ -29,7 +29,7 @@ pub(super) async fn read<H: Host>(
     let deadline = if read.blocking.is_some() { host.now() + CALL_TIMEOUT } else { request.deadline };
     let view = match trusted(host, view, read.consistency, deadline).await {
         Ok(view) => view,
-        Err(why) => return Attempt::Unserved(why),
+        Err(reason) => return Attempt::Unserved(reason),
     };
     if let Err(refusal) = authorize::read(host, &view, &mut read, caller, request.route.permission).await {
         return Attempt::Done(refusal);
@@ -43,7 +43,7 @@ pub(super) async fn read<H: Host>(
             Ok(true) => {}
             // The index is from another cluster, so respond at once.
             Ok(false) => blocking.min_index = Index(0),
-            Err(moved) => return moved,
+            Err(attempt) => return attempt,
         }
     }
     let (found, cached) = match read.blocking {
@@ -52,7 +52,7 @@ pub(super) async fn read<H: Host>(
             drop(view);
             let found = match blocking::wait(host, request, &read, blocking).await {
                 Ok(found) => found,
-                Err(ended) => return ended,
+                Err(attempt) => return attempt,
             };
             // The hub receives a view before it is published. Wait for that, or the client's next read could see an
             // older state.
@@ -62,7 +62,7 @@ pub(super) async fn read<H: Host>(
                 // The caller's permissions changed during the wait, so evaluate again with the new ones.
                 Ok(false) => match blocking::find(host, request, &found.view, &read).await {
                     Ok(found) => found,
-                    Err(ended) => return ended,
+                    Err(attempt) => return attempt,
                 },
                 Err(refusal) => return Attempt::Done(refusal),
             }
@@ -74,7 +74,7 @@ pub(super) async fn read<H: Host>(
             }
             match blocking::find(host, request, &view, &read).await {
                 Ok(found) => found,
-                Err(ended) => return ended,
+                Err(attempt) => return attempt,
             }
         }
     };
@@ -120,8 +120,8 @@ async fn respond<H: Host>(
         Some((encoded, missing)) => with_missing(reply(encoded), missing.iter().map(String::as_str)),
         None => reply(&found.encoded),
     };
-    let asks = request.call.params.has("cached");
+    let wants_cached = request.call.params.has("cached");
     // Shared results are dropped when the state changes, so their age is always zero.
     let age = is_shared.then_some(Duration::ZERO);
-    Attempt::Done(if asks { answer::cached(reply, &read.subject, age) } else { reply })
+    Attempt::Done(if wants_cached { answer::cached(reply, &read.subject, age) } else { reply })
 }

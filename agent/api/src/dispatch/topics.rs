@@ -47,12 +47,14 @@ fn all_usage<'a, H: Host>(
     request: &'a RequestContext<'_>,
     status: &'a WanStatus,
 ) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-    let of = async move |datacenter: &'a str| {
+    let usage_of = async move |datacenter: &'a str| {
         let mut call = Call { token: request.secret.clone(), ..options::without_datacenter(request.call) };
         call.params = call.params.without("global");
         call.params.push("dc", datacenter);
         (datacenter, dispatch::serve(host, &call).await.0)
     };
     let datacenters = status.names(&host.facts().config.datacenter);
-    Box::pin(async move { usage::merge(join_all(datacenters.into_iter().map(of)).await, host.facts(), request.call) })
+    Box::pin(
+        async move { usage::merge(join_all(datacenters.into_iter().map(usage_of)).await, host.facts(), request.call) },
+    )
 }

@@ -37,22 +37,22 @@ fn translate(value: &mut Value, own: &str) -> bool {
         }
         Value::Object(row) if row.get("Node").and_then(Value::as_object).is_some_and(is_remote) => {
             if let Some(Value::Object(row)) = row.get_mut("Node") {
-                node(row);
+                translate_node(row);
             }
             let services: Vec<&mut Value> = match row.iter_mut().find(|(key, _)| key.starts_with("Service")) {
-                Some((key, one)) if key == "Service" => vec![one],
+                Some((key, single)) if key == "Service" => vec![single],
                 Some((_, Value::Array(list))) => list.iter_mut().collect(),
                 Some((_, Value::Object(by_id))) => by_id.values_mut().collect(),
                 _ => Vec::new(),
             };
             for row in services.into_iter().filter_map(Value::as_object_mut) {
-                service(row, "");
+                translate_service(row, "");
             }
             true
         }
         Value::Object(row) if is_remote(row) => {
-            node(row);
-            service(row, "Service");
+            translate_node(row);
+            translate_service(row, "Service");
             true
         }
         _ => false,
@@ -64,13 +64,13 @@ fn wan_address<'a>(tagged: impl Fn(&str) -> Option<&'a Value>) -> Option<Value> 
     ["wan_ipv6", "wan_ipv4", "wan"].into_iter().filter_map(tagged).find(|address| *address != "").cloned()
 }
 
-fn node(row: &mut Map<String, Value>) {
+fn translate_node(row: &mut Map<String, Value>) {
     let address = wan_address(|tag| row.get("TaggedAddresses")?.get(tag));
     row.extend(address.map(|address| ("Address".to_owned(), address)));
 }
 
 /// `prefix` is what the names of the service's fields start with in this row.
-fn service(row: &mut Map<String, Value>, prefix: &str) {
+fn translate_service(row: &mut Map<String, Value>, prefix: &str) {
     let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")) else { return };
     let address = wan_address(|tag| tagged.get(tag)?.get("Address"));
     let port = tagged.get("wan").and_then(|wan| wan.get("Port")).filter(|port| **port != 0).cloned();

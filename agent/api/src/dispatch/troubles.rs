@@ -53,21 +53,21 @@ pub(super) async fn complete<H: Host>(
     }
     let meta = reply.as_ref().map(ResponseMeta::of);
     let secret = host.speakers().secret_for(call.secret());
-    let (who, may) = match authorize::identify(host, &host.view(), &secret).await {
+    let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Who::Anonymous, May::nothing()),
     };
     let active = conditions.active(host.now());
-    let seen = Noting::new(&may);
+    let noting = Noting::new(&permissions);
     let mut known = Vec::new();
     let mut announced = Vec::new();
     if !is_remote {
         // This agent's own conditions first: they may be why it knows no leader.
-        known = of_this_agent(host, &active, &seen);
-        known.extend(leaderless(host, meta, &active, &may));
-        announced = of_members(&host.local(), host.facts().node_id, &seen);
+        known = of_this_agent(host, &active, &noting);
+        known.extend(no_leader_trouble(host, meta, &active, &permissions));
+        announced = of_members(&host.local(), host.facts().node_id, &noting);
     }
-    let blind_spots = blind_spots(meta, &who, &may, seen.left_out());
+    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out());
 
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
@@ -75,13 +75,13 @@ pub(super) async fn complete<H: Host>(
         Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
     });
     let reply = reply.with(COMPLETED, "true");
-    if known.is_empty() && announced.is_empty() && blind_spots.is_empty() {
+    if known.is_empty() && announced.is_empty() && gaps.is_empty() {
         return (reply, route);
     }
     let Ok(stored) = serde_json::from_slice(&reply.body) else {
         return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
     };
-    let troubles = [merge(known, stored, announced), blind_spots].concat();
+    let troubles = [merge(known, stored, announced), gaps].concat();
     (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
 }
 
@@ -99,10 +99,11 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
 
 /// The sources are in the order of their precision. A condition that several have is taken from the first.
 fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
-    let mut seen = BTreeSet::new();
+    let mut noting = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
-    troubles
-        .retain(|one| one.kind != WireTrouble::AGENT || seen.insert((one.node.to_lowercase(), one.condition.clone())));
+    troubles.retain(|one| {
+        one.kind != WireTrouble::AGENT || noting.insert((one.node.to_lowercase(), one.condition.clone()))
+    });
     troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
     troubles
 }
@@ -136,7 +137,12 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
 }
 
 /// The trouble of a cluster without a leader, if that is the case.
-fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Active], may: &May) -> Option<WireTrouble> {
+fn no_leader_trouble<H: Host>(
+    host: &H,
+    response: Option<ResponseMeta>,
+    active: &[Active],
+    permissions: &May,
+) -> Option<WireTrouble> {
     let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
     let has_leader = match response {
         Some(meta) => meta.known_leader == Some(true),
@@ -147,16 +153,16 @@ fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Activ
     if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
         return None;
     }
-    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| may.node_read(server)));
+    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| permissions.node_read(server)));
     let since = known.map(|active| since(host, active)).unwrap_or_default();
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }
 
-fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<WireTrouble> {
+fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &Noting<'_>) -> Vec<WireTrouble> {
     let name = &host.facts().node_name;
-    let detailed = may.allows(Access::Read, Resource::Agent, name);
+    let detailed = permissions.allows(Access::Read, Resource::Agent, name);
     let trouble = |active: &Active| {
-        let is_named = detailed || may.node_read(name);
+        let is_named = detailed || permissions.node_read(name);
         let detail = if detailed { active.condition.detail.clone() } else { String::new() };
         let condition = Condition { detail, ..active.condition.clone() };
         let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
@@ -166,15 +172,20 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<
 }
 
 /// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
-fn of_members(local: &LocalView, me: Uuid, may: &dyn Authorizer) -> Vec<WireTrouble> {
-    let others = local.members.iter().filter(|member| member.id != me && member.is_live() && !member.is_foreign());
+fn of_members(local: &LocalView, own_id: Uuid, permissions: &dyn Authorizer) -> Vec<WireTrouble> {
+    let others = local.members.iter().filter(|member| member.id != own_id && member.is_live() && !member.is_foreign());
     let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
-    let visible = announced.filter(|(node, _)| may.node_read(node));
+    let visible = announced.filter(|(node, _)| permissions.node_read(node));
     visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
 }
 
 /// Why the list may be incomplete. `is_filtered`: this agent has left something out.
-fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
+fn visibility_gaps(
+    response: Option<ResponseMeta>,
+    who: &Who,
+    permissions: &May,
+    is_filtered: bool,
+) -> Vec<WireTrouble> {
     let Some(meta) = response else {
         let output = "No server has responded, so the troubles of services and of other agents are unknown.";
         let remedy = "Run `lictor doctor` on this machine.";
@@ -191,7 +202,7 @@ fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered
         found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
     }
     // A client without a token does not learn whether anything is hidden, only that it may be.
-    let reads_all = may.reads_all(Resource::Node) && may.reads_all(Resource::Service);
+    let reads_all = permissions.reads_all(Resource::Node) && permissions.reads_all(Resource::Service);
     let hidden = match who {
         Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
         _ => (is_filtered || meta.is_filtered).then_some("There are troubles that this token may not read."),

@@ -19,9 +19,9 @@ pub(super) async fn verify<H: Host>(
         return refusal("this agent cannot contact the issuers of auth methods");
     };
     let (command, grant) = match verification {
-        Verification::Login(login) => match token(host, issuers, &login).await {
+        Verification::Login(login) => match login_command(host, issuers, &login).await {
             Ok(command) => (command, Grant::Handler),
-            Err(ended) => return ended,
+            Err(attempt) => return attempt,
         },
         Verification::Method(source, command) => match issuers.load(&source).await {
             Ok(()) => (*command, Grant::Token),
@@ -33,12 +33,12 @@ pub(super) async fn verify<H: Host>(
     // The caller's token may have been deleted during the wait.
     match authorize::route(host, host.view(), request).await {
         Ok((caller, _)) => write(host, command, grant, WriteAnswer::Acl(Shown::Plain), &caller, request).await,
-        Err(ended) => ended,
+        Err(attempt) => attempt,
     }
 }
 
 /// The command that creates the token of a login.
-async fn token<H: Host>(host: &H, issuers: &Issuers, login: &Login) -> Result<Command, Attempt<Reply>> {
+async fn login_command<H: Host>(host: &H, issuers: &Issuers, login: &Login) -> Result<Command, Attempt<Reply>> {
     let validator = Validator::of(&login.method).map_err(refusal)?;
     let identity = match issuers.identity(&validator, login.bearer.reveal(), host.unix_ms() / 1000).await {
         Ok(identity) => identity,

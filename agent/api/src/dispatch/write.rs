@@ -48,13 +48,13 @@ pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
         Answer::Fired(result) => answer::fired(result, pretty),
         Answer::Done => Reply::empty(200),
         Answer::Transferred => Reply::json(r#"{"Success":true}"#),
-        Answer::CannotOperate(why) => Reply::text(500, why.to_string()),
+        Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
         Answer::Upgrade(status) => Reply::json(http::wire::shown(&status, pretty)),
-        Answer::Recovery(Err(why)) => Reply::text(409, why.to_string()),
+        Answer::Recovery(Err(reason)) => Reply::text(409, reason.to_string()),
         Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
         Answer::Keys { listed, holders } => keyring::told(&holders, listed, facts, call),
-        Answer::Unserved(why) => return Attempt::Unserved(why),
+        Answer::Unserved(reason) => return Attempt::Unserved(reason),
         Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
             Reply::text(500, "the agent did not answer in time; look at its state before trying again")
         }
@@ -66,7 +66,7 @@ pub(super) async fn write<H: Host>(
     host: &H,
     mut command: Command,
     grant: Grant,
-    how: WriteAnswer,
+    response_kind: WriteAnswer,
     caller: &Speaker,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
@@ -74,7 +74,7 @@ pub(super) async fn write<H: Host>(
         return Attempt::Done(reply);
     }
     if let Command::Acl(command) = &mut command {
-        if let Err(refusal) = authorize::reset(host, command) {
+        if let Err(refusal) = authorize::bootstrap_reset(host, command) {
             return Attempt::Done(refusal);
         }
         acl::draw(command, || host.secret());
@@ -86,11 +86,14 @@ pub(super) async fn write<H: Host>(
     // A config entry is needed again after the write, to warn about fields that are not supported.
     let entry =
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
-    let seen = host.leadership();
+    let leadership = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
     let answer = match Box::pin(execute(host, command, caller, grant, request.deadline)).await {
         Ok(outcome) => {
-            return Attempt::Done(http::mesh::support::warn(entry.as_deref(), answered(host, &outcome, how, pretty)));
+            return Attempt::Done(http::mesh::support::warn(
+                entry.as_deref(),
+                write_response(host, &outcome, response_kind, pretty),
+            ));
         }
         Err(answer) => answer,
     };
@@ -101,8 +104,8 @@ pub(super) async fn write<H: Host>(
         }
         // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
         Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
-            host.pause(DISK_HOLD.min(host.hold()), seen).await;
-            if host.leadership() == seen && host.view().leads_read_only() {
+            host.pause(DISK_HOLD.min(host.hold()), leadership).await;
+            if host.leadership() == leadership && host.view().leads_read_only() {
                 let remedy = "no other server can take over; free some space or repair the disk";
                 return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));
             }
@@ -116,8 +119,8 @@ fn disk_failure<H: Host>(host: &H) -> String {
     format!("the disk of server {} is full or stalled", host.facts().node_name)
 }
 
-fn answered<H: Host>(host: &H, outcome: &Filtered<Outcome>, how: WriteAnswer, pretty: bool) -> Reply {
+fn write_response<H: Host>(host: &H, outcome: &Filtered<Outcome>, response_kind: WriteAnswer, pretty: bool) -> Reply {
     // This view includes the write, because a view is published before its writes are acknowledged.
     let view = host.view();
-    answer::write_reply(outcome, how, pretty, (&host.facts().config.datacenter, view.store.acl()))
+    answer::write_reply(outcome, response_kind, pretty, (&host.facts().config.datacenter, view.store.acl()))
 }

@@ -98,7 +98,7 @@ pub async fn trusted<H: Host>(
 pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
     let index = match host.read_index(deadline).await {
         Answer::ReadAt(index) => index,
-        Answer::Unserved(why) => return Err(why),
+        Answer::Unserved(reason) => return Err(reason),
         _ => return Err(Unserved::NoLeader),
     };
     while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {

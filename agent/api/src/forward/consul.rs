@@ -97,13 +97,13 @@ impl<'a, H: Host> Consul<'a, H> {
         if self.avoids(address) {
             return Err(SendError::NotSent(SILENT.to_owned()));
         }
-        let falls_silent = async {
+        let becomes_silent = async {
             while !(is_repeatable(call) && self.avoids(address)) {
                 sleep(self.host, PROBE_INTERVAL).await;
             }
         };
         let sent = self.state.transport.send(&self.connection, address, call);
-        unless(falls_silent, sent).await.unwrap_or_else(|| Err(SendError::Lost(SILENT.to_owned())))
+        unless(becomes_silent, sent).await.unwrap_or_else(|| Err(SendError::Lost(SILENT.to_owned())))
     }
 
     /// Tries each address, unless a write may have arrived.

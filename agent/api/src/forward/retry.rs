@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// An attempt that took this long is assumed to have blocked at a server, and restarts the hold time. It is shorter
 /// than the interval at which the hub releases waiters, so that stale queries survive any time without a leader.
-pub(crate) const WAITED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
+pub(crate) const BLOCKED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
 /// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
 /// earlier releases do not retry such a query.
 pub(crate) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
@@ -51,17 +51,17 @@ impl RetryState {
     /// Decides what to do after an attempt.
     pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
         self.tries += 1;
-        let why = match attempt {
-            Attempt::Done(answer) => return Decision::Done(answer),
+        let reason = match attempt {
+            Attempt::Done(response) => return Decision::Done(response),
             Attempt::Lost if self.operation == Operation::Write => return Decision::Unknown,
             Attempt::Lost => {
                 self.lost |= self.operation == Operation::Repeatable;
                 Unserved::Unreachable
             }
-            Attempt::Unserved(why) => why,
+            Attempt::Unserved(reason) => reason,
         };
         if self.hops > 0 || now >= self.hold_until {
-            return if self.lost { Decision::Unknown } else { Decision::GiveUp(why) };
+            return if self.lost { Decision::Unknown } else { Decision::GiveUp(reason) };
         }
         // From 10 ms, doubling up to 160 ms, with jitter so that held calls do not retry all at once.
         let ceiling = Duration::from_millis(5 << self.tries.min(5));
@@ -70,19 +70,19 @@ impl RetryState {
 }
 
 /// The result of a proposal.
-pub fn proposed(answer: Answer) -> Attempt<Outcome> {
-    match answer {
+pub fn proposed(response: Answer) -> Attempt<Outcome> {
+    match response {
         Answer::Applied(outcome) => Attempt::Done(outcome),
         other => not_applied(&other),
     }
 }
 
 /// The response to a request that no server served within the hold time.
-pub fn given_up(why: Unserved) -> Reply {
-    match why {
-        Unserved::Busy => Reply::text(429, why.to_string()),
+pub fn given_up(reason: Unserved) -> Reply {
+    match reason {
+        Unserved::Busy => Reply::text(429, reason.to_string()),
         Unserved::NoLeader | Unserved::Unreachable => Reply::text(500, Unserved::NoLeader.to_string()),
-        Unserved::NotCaughtUp => Reply::text(500, why.to_string()),
+        Unserved::NotCaughtUp => Reply::text(500, reason.to_string()),
     }
 }
 
@@ -102,11 +102,11 @@ pub async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
     operation: Operation,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    repeat_blocking(host, hops, operation, None, attempt).await
+    with_blocking_retries(host, hops, operation, None, attempt).await
 }
 
 /// As [`repeat`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
-pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
+pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
     operation: Operation,
@@ -123,23 +123,23 @@ pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
         });
         let result = attempt().await;
         let now = host.now();
-        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
+        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= BLOCKED_MIN) {
             // With 0 hops, so that the first server retries too, as otherwise only the origin does.
             let hold = if hops == 0 { host.hold() } else { ELECTION_HOLD };
             retry = RetryState::new(0, operation, now + hold);
         }
         match retry.after(result, now, &mut host.rng()) {
-            Decision::Done(answer) => return Ok(Some(answer)),
+            Decision::Done(response) => return Ok(Some(response)),
             Decision::Unknown => return Ok(None),
-            Decision::GiveUp(why) => return Err(why),
-            Decision::Retry(pause) => host.pause(pause, seen).await,
+            Decision::GiveUp(reason) => return Err(reason),
+            Decision::Retry(backoff) => host.pause(backoff, seen).await,
         }
     }
 }
 
-pub(crate) const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
-    match answer {
-        Answer::Unserved(why) => Attempt::Unserved(*why),
+pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {
+    match response {
+        Answer::Unserved(reason) => Attempt::Unserved(*reason),
         _ => Attempt::Lost,
     }
 }
@@ -154,7 +154,7 @@ mod tests {
         match retry.after(attempt, Instant(now), &mut Rng::new(1)) {
             Decision::Done(()) => "done".to_owned(),
             Decision::Unknown => "unknown".to_owned(),
-            Decision::GiveUp(why) => format!("{why:?}"),
+            Decision::GiveUp(reason) => format!("{reason:?}"),
             Decision::Retry(_) => "retry".to_owned(),
         }
     }

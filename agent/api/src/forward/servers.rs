@@ -45,15 +45,15 @@ pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
 
 /// The servers to forward to for this placement; `None` if the request is served here. A client agent always forwards,
 /// and tries the presumed leader first.
-pub fn elsewhere<H: Host>(host: &H, place: Placement, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
+pub fn elsewhere<H: Host>(host: &H, placement: Placement, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
         return Ok(Some(servers_from_leader(host)));
     }
-    match place {
+    match placement {
         Placement::Here => Ok(None),
         Placement::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
         Placement::There(_) => Err(Unserved::NoLeader),
-        Placement::Nowhere(why) => Err(why),
+        Placement::Nowhere(reason) => Err(reason),
     }
 }
 
@@ -64,15 +64,15 @@ pub fn elsewhere<H: Host>(host: &H, place: Placement, hops: u8) -> Result<Option
 pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     servers: Vec<SocketAddr>,
     operation: Operation,
-    ask: impl Fn(SocketAddr) -> F,
+    send: impl Fn(SocketAddr) -> F,
 ) -> Result<Attempt<T>, String> {
     let mut refusal = None;
     let mut unserved = None;
     for server in servers {
-        match ask(server).await {
-            Ok(Attempt::Done(answer)) => return Ok(Attempt::Done(answer)),
+        match send(server).await {
+            Ok(Attempt::Done(response)) => return Ok(Attempt::Done(response)),
             Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
-            Ok(Attempt::Unserved(why)) => unserved = Some(why),
+            Ok(Attempt::Unserved(reason)) => unserved = Some(reason),
             Err(Failed::Refused(reason)) => refusal = Some(reason),
             Ok(Attempt::Lost) | Err(Failed::Lost | Failed::NotSent) => {}
         }
@@ -84,21 +84,25 @@ pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
 }
 
 /// Forwards a call to these servers, one after the other.
-pub(crate) async fn pass<H: Host>(host: &H, request: &RequestContext<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
+pub(crate) async fn forward_to_any<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    servers: Vec<SocketAddr>,
+) -> Attempt<Reply> {
     if request.hops >= HOPS_MAX {
         return Attempt::Unserved(Unserved::NoLeader);
     }
     // Boxed, so that requests that are not forwarded, such as most blocking queries at a server, stay small.
-    let asked = Box::pin(try_each(servers, request.operation(), |server| pass_to(host, request, server)));
-    asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
+    let attempts = Box::pin(try_each(servers, request.operation(), |server| forward_to(host, request, server)));
+    attempts.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
 }
 
-pub(crate) async fn pass_to<H: Host>(
+pub(crate) async fn forward_to<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
     server: SocketAddr,
 ) -> Result<Attempt<Reply>, Failed> {
-    let waiting = request.call.params.has("index");
+    let is_blocking = request.call.params.has("index");
     let deadline = request.remote_deadline(host);
     let mut forwarded =
         Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms(host, deadline));
@@ -107,26 +111,26 @@ pub(crate) async fn pass_to<H: Host>(
     if let Some(wait) = wait {
         wait.shorten(&mut forwarded.call, host.now());
     }
-    host.forward_call(server, &forwarded, waiting).await.map(|answered| match answered {
+    host.forward_call(server, &forwarded, is_blocking).await.map(|response| match response {
         Answered::Reply(reply) if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) => {
             Attempt::Unserved(Unserved::NoLeader)
         }
         Answered::Reply(reply) => Attempt::Done(reply),
-        Answered::Unserved(why) => Attempt::Unserved(why),
+        Answered::Unserved(reason) => Attempt::Unserved(reason),
     })
 }
 
 /// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
 /// that is cut off cannot return it.
-pub(crate) async fn pass_to_leader<H: Host>(
+pub(crate) async fn forward_to_leader<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
     leader: SocketAddr,
 ) -> Attempt<Reply> {
     if Wait::of(host, request).is_none() {
-        return pass(host, request, vec![leader]).await;
+        return forward_to_any(host, request, vec![leader]).await;
     }
-    let deposition = async {
+    let deposed = async {
         let mut seen = host.leadership();
         while place_write(&host.view()) == Placement::There(leader) {
             host.pause(CALL_TIMEOUT, seen).await;
@@ -134,7 +138,7 @@ pub(crate) async fn pass_to_leader<H: Host>(
         }
     };
     // Boxed, so that queries that are not forwarded stay small.
-    Box::pin(unless(deposition, pass(host, request, vec![leader])))
+    Box::pin(unless(deposed, forward_to_any(host, request, vec![leader])))
         .await
         .unwrap_or(Attempt::Unserved(Unserved::NoLeader))
 }

@@ -14,10 +14,10 @@ pub enum Attempt<T> {
 
 impl<T> Attempt<T> {
     /// Converts the answer, if there is one.
-    pub fn map<U>(self, make: impl FnOnce(T) -> U) -> Attempt<U> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
         match self {
-            Self::Done(answer) => Attempt::Done(make(answer)),
-            Self::Unserved(why) => Attempt::Unserved(why),
+            Self::Done(response) => Attempt::Done(convert(response)),
+            Self::Unserved(reason) => Attempt::Unserved(reason),
             Self::Lost => Attempt::Lost,
         }
     }

@@ -147,7 +147,7 @@ pub trait Host: Sync {
     fn fetch(
         &self,
         to: SocketAddr,
-        asked: &AskedPart,
+        request: &AskedPart,
         timeout: Duration,
     ) -> impl Future<Output = Result<Option<Store>, Failed>> + Send;
 }

@@ -6,20 +6,20 @@ use lictor_catalog::{Index, Store};
 use std::pin::pin;
 use std::time::Duration;
 
-/// Waits for all of `span`, unlike [`Host::pause`].
-pub async fn sleep<H: Host>(host: &H, span: Duration) {
-    let deadline = host.now() + span;
+/// Waits for all of `duration`, unlike [`Host::pause`].
+pub async fn sleep<H: Host>(host: &H, duration: Duration) {
+    let deadline = host.now() + duration;
     while host.now() < deadline {
         host.pause(deadline.since(host.now()), host.leadership()).await;
     }
 }
 
 /// Waits until this server's store satisfies a condition, and returns whether it does.
-pub(crate) async fn await_store<H: Host>(host: &H, timeout: Duration, holds: impl Fn(&Store) -> bool) -> bool {
+pub(crate) async fn await_store<H: Host>(host: &H, timeout: Duration, condition: impl Fn(&Store) -> bool) -> bool {
     let deadline = host.now() + timeout;
     loop {
         let view = host.view();
-        let is_met = holds(&view.store);
+        let is_met = condition(&view.store);
         let next = Index(view.applied.0 + 1);
         drop(view);
         if is_met || host.now() >= deadline || !host.reach(next, deadline).await {

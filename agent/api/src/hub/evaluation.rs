@@ -1,6 +1,6 @@
 //! Evaluations that are too large for the hub's own thread.
 
-use super::find::{Shown, visible_part};
+use super::find::{ReadResult, visible_part};
 use super::list::{self, EncodedList, ListRead};
 use super::retained::Retained;
 use super::{Key, is_news, needs_print};
@@ -111,19 +111,19 @@ impl Evaluator {
         watched: bool,
         is_needed: impl FnOnce(Index, Option<u64>) -> bool,
     ) -> Outcome {
-        let (subject, encoding, may) = key;
-        let noting = Noting::new(may);
-        let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
+        let (subject, encoding, permissions) = key;
+        let noting = Noting::new(permissions);
+        let (index, result) = ReadResult::evaluate(view, local, subject, encoding.near.as_deref(), &noting);
         let filtered = noting.left_out();
-        let encode = || shown.encode(encoding, &self.datacenter);
+        let encode = || result.encode(encoding, &self.datacenter);
         let hashed = (watched && needs_print(key, filtered)).then(encode);
         // Gateways watch only the list of services, and read the instances again when it returns.
         let lists_services =
             matches!(subject, Subject::Catalog(Query::Services { .. })) || matches!(encoding.form, Form::Names { .. });
         let instances = lists_services.then(|| view.store.instances_index());
-        let print = hashed.as_ref().map(|encoded| self.hasher.hash_one((encoded, instances)));
-        let is_needed = is_needed(index, print);
-        Outcome { index, filtered, print, encoded: hashed.or_else(|| is_needed.then(encode)) }
+        let content_hash = hashed.as_ref().map(|encoded| self.hasher.hash_one((encoded, instances)));
+        let is_needed = is_needed(index, content_hash);
+        Outcome { index, filtered, content_hash, encoded: hashed.or_else(|| is_needed.then(encode)) }
     }
 
     pub(super) fn has_list(&self, key: &Key) -> bool {
@@ -159,7 +159,7 @@ pub struct Evaluation {
 pub(super) struct Outcome {
     pub(super) index: Index,
     pub(super) filtered: bool,
-    pub(super) print: Option<u64>,
+    pub(super) content_hash: Option<u64>,
     /// `None` if no member needed it.
     pub(super) encoded: Option<Encoded>,
 }
@@ -168,7 +168,7 @@ impl Outcome {
     pub(super) fn failure() -> Self {
         let text = "the result could not be computed: this is a bug, and the agent's log has the details";
         let encoded = Encoded { status: 500, ..Encoded::bytes(text.into()) };
-        Self { index: Index(0), filtered: false, print: None, encoded: Some(encoded) }
+        Self { index: Index(0), filtered: false, content_hash: None, encoded: Some(encoded) }
     }
 }
 
@@ -231,21 +231,21 @@ impl Evaluation {
         let list = read.encode(earlier);
         let filtered = list.filtered();
         let size = list.size();
-        let print = needs_print(key, filtered).then(|| list.hash(hasher));
-        let outcome = Outcome { index: read.index(), filtered, print, encoded: Some(list.encoded.clone()) };
+        let content_hash = needs_print(key, filtered).then(|| list.hash(hasher));
+        let outcome = Outcome { index: read.index(), filtered, content_hash, encoded: Some(list.encoded.clone()) };
         lists.put(key.clone(), list, size, self.started);
         Some(outcome)
     }
 
     fn delta(&self, scope: &Scope, version: u64, since: Index, legacy: bool) -> Outcome {
         let store = &self.view.store;
-        let may = &self.key.2;
-        let key = (scope.clone(), may.clone(), legacy);
-        let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, may));
-        let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, may)) {
+        let permissions = &self.key.2;
+        let key = (scope.clone(), permissions.clone(), legacy);
+        let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, permissions));
+        let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, permissions)) {
             Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
             None => {
-                let (fingerprint, part) = visible_part(store, scope, may, legacy);
+                let (fingerprint, part) = visible_part(store, scope, permissions, legacy);
                 history = history.or_else(|| PartHistory::new(store, &part));
                 if let Some(history) = &mut history {
                     history.set_fingerprint(fingerprint);
@@ -257,6 +257,6 @@ impl Evaluation {
             let size = history.size();
             self.evaluator.histories.put(key, history, size, self.started);
         }
-        Outcome { index: Index(version), filtered: false, print: None, encoded: Some(encoded) }
+        Outcome { index: Index(version), filtered: false, content_hash: None, encoded: Some(encoded) }
     }
 }

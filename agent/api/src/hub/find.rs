@@ -11,7 +11,7 @@ use lictor_gossip::UserEvent;
 use std::sync::Arc;
 
 /// The result of a read, before it is encoded.
-pub(super) enum Shown<'a> {
+pub(super) enum ReadResult<'a> {
     Rows(&'a Query, Rows),
     Events(Vec<&'a UserEvent>),
     /// With its content hash.
@@ -21,18 +21,18 @@ pub(super) enum Shown<'a> {
     Nothing,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> ReadResult<'a> {
     /// Evaluates a subject.
-    pub(super) fn look(
+    pub(super) fn evaluate(
         view: &View,
         local: &'a LocalView,
         subject: &'a Subject,
         near: Option<&str>,
-        may: &dyn Authorizer,
+        permissions: &dyn Authorizer,
     ) -> (Index, Self) {
         match subject {
             Subject::Catalog(query) => {
-                let (index, mut rows) = query.run(&view.store, may);
+                let (index, mut rows) = query.run(&view.store, permissions);
                 if let Some(near) = near {
                     rows.sort_by_nearness(&view.store, near);
                 }
@@ -40,20 +40,20 @@ impl<'a> Shown<'a> {
             }
             Subject::Events { name } => {
                 let named = local.events.iter().filter(|event| name.is_empty() || event.announcement.name == *name);
-                let seen = named.filter(|event| may.shows(Resource::Event, &event.announcement.name));
-                let shown: Vec<&UserEvent> = seen.map(|event| &**event).collect();
-                (Index(shown.last().map_or(1, |last| last.index())), Self::Events(shown))
+                let seen = named.filter(|event| permissions.shows(Resource::Event, &event.announcement.name));
+                let result: Vec<&UserEvent> = seen.map(|event| &**event).collect();
+                (Index(result.last().map_or(1, |last| last.index())), Self::Events(result))
             }
             Subject::Service { id } => {
                 let service = local.services.get(id.as_str()).map(|service| (&**service, wire::content_hash(service)));
                 (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
             }
             Subject::Part { scope, since } => {
-                let part = view.store.part(scope).seen_by(may);
+                let part = view.store.part(scope).seen_by(permissions);
                 (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
             }
             Subject::View { scope, known, legacy } => {
-                let (digest, rows) = visible_part(&view.store, scope, may, *legacy);
+                let (digest, rows) = visible_part(&view.store, scope, permissions, *legacy);
                 (Index(digest), Self::View(Box::new(known.map(|(_, since)| rows.changes(since)).unwrap_or(rows))))
             }
             Subject::Barrier => (Index(0), Self::Nothing),
@@ -73,8 +73,8 @@ impl<'a> Shown<'a> {
 }
 
 /// The version and the rows of a scope, as far as these permissions may see them.
-pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer, legacy: bool) -> (u64, Store) {
-    let part = store.part(scope).seen_by(may);
+pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Authorizer, legacy: bool) -> (u64, Store) {
+    let part = store.part(scope).seen_by(permissions);
     if legacy {
         return (part.fingerprint().unwrap_or_default(), part);
     }
@@ -86,10 +86,10 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer, l
 pub fn find(
     view: &Arc<View>,
     local: &LocalView,
-    (subject, encoding, may): (&Subject, &Encoding, &May),
+    (subject, encoding, permissions): (&Subject, &Encoding, &May),
     datacenter: &str,
 ) -> Found {
-    let noting = Noting::new(may);
-    let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
-    Found { index, encoded: shown.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
+    let noting = Noting::new(permissions);
+    let (index, result) = ReadResult::evaluate(view, local, subject, encoding.near.as_deref(), &noting);
+    Found { index, encoded: result.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
 }

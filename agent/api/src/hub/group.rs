@@ -16,7 +16,7 @@ pub(super) struct Group {
     /// Index of the last evaluation.
     pub(super) evaluated: Index,
     /// Hash of the last answer, for queries whose index can rise without a visible change.
-    pub(super) print: Option<u64>,
+    pub(super) content_hash: Option<u64>,
     pub(super) progress: Progress,
     /// Members that get the next result whatever its index.
     pub(super) expired: BTreeSet<WaitId>,
@@ -25,20 +25,21 @@ pub(super) struct Group {
 impl Group {
     /// Adds a member. Returns whether it is known to have seen the current result.
     pub(super) fn join(&mut self, key: &Key, id: WaitId, seen: Index, store: &Store) -> bool {
-        let rises = key.0.index_rises();
+        let index_rises = key.0.index_rises();
         // The hub skips states, so it may not know the result at the member's index. Such a member gets the next result
         // at once, unless another member shows that this index is current.
-        let is_unknown = rises && self.changed.is_some_and(|changed| seen > changed) && seen != self.evaluated && {
-            let peer = self.members.range((seen, 0)..=(seen, WaitId::MAX)).next();
-            let has_current_peer = peer.is_some_and(|(_, peer)| !self.expired.contains(peer));
-            seen < store.restore_index() || (seen < self.evaluated && !has_current_peer)
-        };
+        let is_unknown =
+            index_rises && self.changed.is_some_and(|changed| seen > changed) && seen != self.evaluated && {
+                let peer = self.members.range((seen, 0)..=(seen, WaitId::MAX)).next();
+                let has_current_peer = peer.is_some_and(|(_, peer)| !self.expired.contains(peer));
+                seen < store.restore_index() || (seen < self.evaluated && !has_current_peer)
+            };
         if is_unknown {
             self.expired.insert(id);
         }
         self.members.insert((seen, id));
         self.progress.admit(id);
-        !is_unknown && self.changed.is_some_and(|changed| !is_news(rises, changed, seen))
+        !is_unknown && self.changed.is_some_and(|changed| !is_news(index_rises, changed, seen))
     }
 
     /// Marks the members whose index lies strictly between two others.
@@ -49,8 +50,8 @@ impl Group {
     }
 
     /// Records the current result, and returns the members that have seen an earlier one.
-    pub(super) fn update(&mut self, key: &Key, index: Index, print: Option<u64>, store: &Store) -> Vec<WaitId> {
-        if self.changed.is_none() || print.is_none() || self.print != print {
+    pub(super) fn update(&mut self, key: &Key, index: Index, content_hash: Option<u64>, store: &Store) -> Vec<WaitId> {
+        if self.changed.is_none() || content_hash.is_none() || self.content_hash != content_hash {
             self.changed = Some(index);
         } else if key.0.index_rises() {
             // They have seen a state that was skipped here, and that a later change may have undone.
@@ -60,12 +61,12 @@ impl Group {
             self.expire_between(index, store.restore_index());
         }
         self.evaluated = index;
-        self.print = print;
+        self.content_hash = content_hash;
         let seen = self.changed.unwrap_or(index);
-        let mut passed: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
+        let mut woken: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
         if !key.0.index_rises() {
-            passed.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
+            woken.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
         }
-        passed
+        woken
     }
 }

@@ -91,8 +91,8 @@ impl ListRead<'_> {
 
     /// A block, and its number of rows.
     fn block(&self, start: &Arc<str>, end: Option<&Arc<str>>) -> (Block, usize) {
-        let (_, encoding, may) = self.key;
-        let noting = Noting::new(may);
+        let (_, encoding, permissions) = self.key;
+        let noting = Noting::new(permissions);
         let (_, rows) = self.query.run_within(self.store, NodeRange::new(start, end.map(|end| &**end)), &noting);
         let count = node_names(&rows).len();
         let block = Block {

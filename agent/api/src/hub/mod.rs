@@ -221,7 +221,7 @@ impl Hub {
                 }
                 // A plain read has left no hash to compare with.
                 Some((found, None)) if needs_print(&key, found.filtered) => self.open(&key, None),
-                found => self.open(&key, found.map(|(found, print)| (found.index, print))),
+                found => self.open(&key, found.map(|(found, content_hash)| (found.index, content_hash))),
             },
         };
         let group = self.groups.get_mut(&key);
@@ -336,10 +336,10 @@ impl Hub {
             self.by_watch.entry(watch.clone()).or_default().insert(name);
         }
         let changed = found.map(|(index, _)| index);
-        let print = found.and_then(|(_, print)| print);
+        let content_hash = found.and_then(|(_, content_hash)| content_hash);
         self.groups.insert(
             key.clone(),
-            Group { watches, changed, evaluated: changed.unwrap_or_default(), print, ..Group::default() },
+            Group { watches, changed, evaluated: changed.unwrap_or_default(), content_hash, ..Group::default() },
         );
         name
     }
@@ -368,9 +368,9 @@ impl Hub {
         let Some(key) = self.keys.get(&name).cloned() else { return };
         let Some(group) = self.groups.get_mut(&key) else { return };
         let mut passed = Vec::new();
-        let Outcome { index, filtered, print, encoded } =
-            self.evaluator.evaluate(&key, &self.view, &self.local, true, |index, print| {
-                passed = group.update(&key, index, print, &self.view.store);
+        let Outcome { index, filtered, content_hash, encoded } =
+            self.evaluator.evaluate(&key, &self.view, &self.local, true, |index, content_hash| {
+                passed = group.update(&key, index, content_hash, &self.view.store);
                 passed.extend(&group.expired);
                 !passed.is_empty()
             });
@@ -378,15 +378,15 @@ impl Hub {
         self.counters.encodes += u64::from(encoded.is_some());
         let Some(encoded) = encoded.filter(|_| !passed.is_empty()) else { return };
         let found = Found { index, encoded, filtered, view: Arc::clone(&self.view) };
-        self.remember(&key, &found, print);
+        self.remember(&key, &found, content_hash);
         self.answer(passed, &found, answers);
     }
 
     /// Caches an answer while its state is the present one: most clients wait again at once.
-    fn remember(&mut self, key: &Key, found: &Found, print: Option<u64>) {
-        if recent::lasts(&key.0) {
+    fn remember(&mut self, key: &Key, found: &Found, content_hash: Option<u64>) {
+        if recent::is_cacheable(&key.0) {
             self.recent.advance(&self.view);
-            self.recent.put(key.clone(), found, print);
+            self.recent.put(key.clone(), found, content_hash);
         }
     }
 

@@ -52,7 +52,7 @@ impl Queues {
 
     /// The first in a lane's queue: its ticket and its group.
     fn first(&self, lane: Lane) -> Option<(Ticket, u64)> {
-        self.groups.range((lane, 0)..=(lane, Ticket::MAX)).next().map(|(&(_, ticket), &name)| (ticket, name))
+        self.groups.range((lane, 0)..=(lane, Ticket::MAX)).next().map(|(&(_, ticket), &group_id)| (ticket, group_id))
     }
 
     /// The oldest change of a subscribed view that is not evaluated yet.
@@ -80,8 +80,8 @@ impl Progress {
 impl Hub {
     /// Queues the evaluation of a group, unless it is queued or running. Returns `false` if the result is small, and
     /// the caller should evaluate it inline.
-    pub(super) fn offload(&mut self, name: u64, ticket: Option<Ticket>) -> bool {
-        let Some((key, group)) = self.keys.get(&name).and_then(|key| Some((key, self.groups.get_mut(key)?))) else {
+    pub(super) fn offload(&mut self, group_id: u64, ticket: Option<Ticket>) -> bool {
+        let Some((key, group)) = self.keys.get(&group_id).and_then(|key| Some((key, self.groups.get_mut(key)?))) else {
             return false;
         };
         if matches!(group.progress, Progress::Idle) {
@@ -92,15 +92,15 @@ impl Hub {
             }
             let lane = Lane::of(&key.0, size, self.evaluator.has_list(key));
             let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
-            self.queues.groups.insert((lane, ticket), name);
+            self.queues.groups.insert((lane, ticket), group_id);
             group.progress = Progress::Queued { lane, ticket, size };
         }
         true
     }
 
     /// Notes that a running evaluation of this group lacks a change.
-    pub(super) fn outdate(&mut self, name: u64) {
-        if let Some(key) = self.keys.get(&name)
+    pub(super) fn outdate(&mut self, group_id: u64) {
+        if let Some(key) = self.keys.get(&group_id)
             && let Some(group) = self.groups.get_mut(key)
             && let Progress::Running { next: next @ None, .. } = &mut group.progress
         {
@@ -110,11 +110,12 @@ impl Hub {
 
     /// As [`Hub::outdate`], for each of these groups whose evaluation runs.
     pub(super) fn outdate_running(&mut self, selects: fn(&Group) -> bool) {
-        let is_selected = |name: &u64| self.keys.get(name).and_then(|key| self.groups.get(key)).is_some_and(selects);
-        let names: Vec<u64> =
+        let is_selected =
+            |group_id: &u64| self.keys.get(group_id).and_then(|key| self.groups.get(key)).is_some_and(selects);
+        let group_ids: Vec<u64> =
             self.queues.running.iter().flat_map(BTreeMap::keys).copied().filter(is_selected).collect();
-        for name in names {
-            self.outdate(name);
+        for group_id in group_ids {
+            self.outdate(group_id);
         }
     }
 
@@ -123,18 +124,18 @@ impl Hub {
     pub fn next_evaluation(&mut self) -> Option<Evaluation> {
         let queues = &mut self.queues;
         let mut free = Lane::ALL.into_iter().filter(|lane| queues.running[*lane as usize].len() < lane.width());
-        let (_, name) = free.find_map(|lane| queues.first(lane))?;
-        let key = self.keys.get(&name)?;
+        let (_, group_id) = free.find_map(|lane| queues.first(lane))?;
+        let key = self.keys.get(&group_id)?;
         let group = self.groups.get_mut(key)?;
         let Progress::Queued { lane, ticket, size } = group.progress else { return None };
         queues.groups.remove(&(lane, ticket));
-        queues.running[lane as usize].insert(name, ticket);
+        queues.running[lane as usize].insert(group_id, ticket);
         group.progress = Progress::Running { next: None, late: BTreeSet::new() };
         let lowest = group.members.first()?.0;
         let highest = group.members.last()?.0;
         let all_wait = group.expired.is_empty() && (key.0.index_rises() || lowest == highest);
         Some(Evaluation {
-            group: name,
+            group: group_id,
             lane,
             key: key.clone(),
             view: Arc::clone(&self.view),
@@ -148,62 +149,62 @@ impl Hub {
 
     /// Takes the result of an evaluation, and answers the members that it is new to.
     #[doc(hidden)]
-    pub fn evaluated(&mut self, evaluated: Evaluated, answers: &mut Vec<(WaitId, Found)>) {
+    pub fn evaluated(&mut self, evaluated: Evaluated, responses: &mut Vec<(WaitId, Found)>) {
         let Evaluated { evaluation, outcome } = evaluated;
         let failed = outcome.is_none();
-        let Outcome { index, filtered, print, encoded } = outcome.unwrap_or_else(Outcome::failure);
-        let Evaluation { group: name, lane, key, view, started, .. } = evaluation;
-        let ticket = self.queues.running[lane as usize].remove(&name);
+        let Outcome { index, filtered, content_hash, encoded } = outcome.unwrap_or_else(Outcome::failure);
+        let Evaluation { group: group_id, lane, key, view, started, .. } = evaluation;
+        let ticket = self.queues.running[lane as usize].remove(&group_id);
         self.counters.evaluations += 1;
         self.counters.encodes += u64::from(encoded.is_some());
         let Some(group) = self.groups.get_mut(&key) else { return };
         let Progress::Running { next, late } = std::mem::take(&mut group.progress) else { return };
-        let mut passed = if failed {
+        let mut woken = if failed {
             group.members.iter().map(|(_, id)| *id).collect()
         } else {
-            group.update(&key, index, print, &view.store)
+            group.update(&key, index, content_hash, &view.store)
         };
-        passed.extend(&group.expired);
-        passed.retain(|id| !late.contains(id));
-        let lacks_response = encoded.is_none() && !passed.is_empty();
+        woken.extend(&group.expired);
+        woken.retain(|id| !late.contains(id));
+        let lacks_response = encoded.is_none() && !woken.is_empty();
         if let Some(encoded) = encoded {
             let found = Found { index, encoded, filtered, view };
             if !failed {
-                self.remember(&key, &found, print);
+                self.remember(&key, &found, content_hash);
             }
             // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows, and
             // rows from a cut-off server must not look fresh.
             let keeps_view = if key.0.index_rises() { found.view.is_outdated(started) } else { next.is_some() };
             let found = if keeps_view { found } else { Found { view: Arc::clone(&self.view), ..found } };
-            self.answer(passed, &found, answers);
+            self.answer(woken, &found, responses);
         }
-        self.close_if_unused(name);
+        self.close_if_unused(group_id);
         // It keeps its ticket, which barriers may wait for.
         if let Some(ticket) = next.or_else(|| ticket.filter(|_| lacks_response))
-            && !self.offload(name, Some(ticket))
+            && !self.offload(group_id, Some(ticket))
         {
-            self.wake(name, answers);
+            self.wake(group_id, responses);
         }
-        self.pass_barriers(answers);
+        self.pass_barriers(responses);
     }
 
     /// Adds a waiter that is woken once all deltas queued before it have been evaluated.
-    pub(super) fn add_barrier(&mut self, id: WaitId, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
+    pub(super) fn add_barrier(&mut self, id: WaitId, responses: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
         if self.queues.barriers.len() >= WAITERS_MAX {
             return Err(Full);
         }
         self.queues.barriers.push_back((self.queues.last_ticket, id));
-        self.pass_barriers(answers);
+        self.pass_barriers(responses);
         Ok(())
     }
 
-    pub(super) fn pass_barriers(&mut self, answers: &mut Vec<(WaitId, Found)>) {
+    pub(super) fn pass_barriers(&mut self, responses: &mut Vec<(WaitId, Found)>) {
         let oldest = self.queues.oldest_delta().unwrap_or(Ticket::MAX);
-        let passed = self.queues.barriers.partition_point(|(ticket, _)| *ticket < oldest);
-        for (_, id) in self.queues.barriers.drain(..passed) {
+        let woken = self.queues.barriers.partition_point(|(ticket, _)| *ticket < oldest);
+        for (_, id) in self.queues.barriers.drain(..woken) {
             let encoded = Encoded::bytes(Vec::new());
             let view = Arc::clone(&self.view);
-            answers.push((id, Found { index: Index(0), encoded, filtered: false, view }));
+            responses.push((id, Found { index: Index(0), encoded, filtered: false, view }));
         }
     }
 }

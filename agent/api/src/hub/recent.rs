@@ -36,7 +36,7 @@ impl Recent {
     /// Evaluates and encodes a read, unless its answer is cached for this state; `true`: it was.
     pub fn find(&self, view: &Arc<View>, local: &LocalView, read: &Read, datacenter: &str) -> (Found, bool) {
         let found = || find(view, local, (&read.subject, &read.encoding, &read.may), datacenter);
-        if !lasts(&read.subject) {
+        if !is_cacheable(&read.subject) {
             return (found(), false);
         }
         let key = (read.subject.clone(), read.encoding.clone(), read.may.clone());
@@ -54,7 +54,7 @@ impl Recent {
 }
 
 /// Whether the result for a subject can be reused while the catalog is unchanged.
-pub(super) const fn lasts(subject: &Subject) -> bool {
+pub(super) const fn is_cacheable(subject: &Subject) -> bool {
     match subject {
         // Shuffled anew for each request.
         Subject::Catalog(Query::Execute(_)) => false,
@@ -70,7 +70,9 @@ pub(super) const fn lasts(subject: &Subject) -> bool {
 impl Cache {
     pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<(Found, Option<u64>)> {
         self.advance(view);
-        self.found.get(key).map(|(found, print)| (Found { view: Arc::clone(view), ..found.clone() }, *print))
+        self.found
+            .get(key)
+            .map(|(found, content_hash)| (Found { view: Arc::clone(view), ..found.clone() }, *content_hash))
     }
 
     /// Drops the answers for any other state.
@@ -81,7 +83,7 @@ impl Cache {
     }
 
     /// Caches an answer, if it belongs to the current state and there is room.
-    pub(super) fn put(&mut self, key: Key, found: &Found, print: Option<u64>) {
+    pub(super) fn put(&mut self, key: Key, found: &Found, content_hash: Option<u64>) {
         let bytes = self.bytes + found.encoded.body.len();
         let current = (self.applied, self.epoch) == (found.view.applied, found.view.epoch);
         let key_bytes = self.key_bytes + key_size(&key);
@@ -89,7 +91,7 @@ impl Cache {
         if current && fits && !self.found.contains_key(&key) {
             self.bytes = bytes;
             self.key_bytes = key_bytes;
-            self.found.insert(key, (found.clone(), print));
+            self.found.insert(key, (found.clone(), content_hash));
         }
     }
 }

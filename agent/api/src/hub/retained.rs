@@ -64,10 +64,10 @@ impl<K: Clone + Eq + Hash, V> Retained<K, V> {
         entries.by_key.insert(key, Entry { value, bytes, used: now, number });
     }
 
-    /// Keeps the entries that `keeps` selects, by their key and their last use.
-    pub(super) fn retain(&self, keeps: impl Fn(&K, Instant) -> bool) {
+    /// Keeps the entries that `predicate` selects, by their key and their last use.
+    pub(super) fn retain(&self, predicate: impl Fn(&K, Instant) -> bool) {
         let mut entries = self.lock();
-        entries.by_key.retain(|key, entry| keeps(key, entry.used));
+        entries.by_key.retain(|key, entry| predicate(key, entry.used));
         entries.bytes = entries.by_key.values().map(|entry| entry.bytes).sum();
     }
 

@@ -211,9 +211,12 @@ fn a_part_is_told_by_its_changes_and_follows_what_a_prepared_query_looks_up() {
         let subject = Subject::Part { scope: scope.clone(), since: part.last_change() };
         let min_index = Index(part.fingerprint().expect("a part"));
         let encoding = Encoding::default();
-        let may = May::default();
+        let permissions = May::default();
         let deadline = Instant(1000);
-        bench.hub.wait(Waiter { id, subject, encoding, may, min_index, deadline }, &mut bench.answers).expect("room");
+        bench
+            .hub
+            .wait(Waiter { id, subject, encoding, may: permissions, min_index, deadline }, &mut bench.answers)
+            .expect("room");
     };
     wait(&mut bench, 1);
     wait(&mut bench, 2);

@@ -4,7 +4,7 @@ mod tokens;
 
 use crate::acl::jwt::{BadJwt, BadTrust, Claims, Trust};
 use crate::acl::{Issuers, LoginError, digest};
-use crate::authorize::may_register;
+use crate::authorize::authorize_node_write;
 use crate::ca::authority::certify_identity;
 use crate::ca::identity::{AgentIdentity, TokenBinding};
 use crate::ca::intermediate;
@@ -62,30 +62,30 @@ pub enum NotEnrolled {
 }
 
 /// A certificate for a client agent in DER, signed by the cluster's own CA.
-pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
-    let (authority, identity) = issuer(host, asked)?;
+pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
+    let (authority, identity) = issuer(host, request)?;
 
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
     certify_identity(
         &authority,
-        &asked.datacenter,
+        &request.datacenter,
         &identity,
-        &asked.names,
-        &asked.addresses,
-        &asked.key,
+        &request.names,
+        &request.addresses,
+        &request.key,
         host.unix_ms() / 1000,
     )
-    .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
+    .map_err(|error| NotEnrolled::Unsigned { node: request.node.clone(), cause: error.to_string() })
 }
 
 /// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
-pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
+pub fn issuer<H: Host>(host: &H, request: &AskedCertificate) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
     let config = &host.facts().config;
     let view = host.view();
     if !config.certifies_agents() {
         return Err(NotEnrolled::NoCertificates);
     }
-    if asked.datacenter != config.datacenter {
+    if request.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
     let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
@@ -93,47 +93,47 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());
     }
-    may_register(host, &view, &asked.token, &asked.node).map_err(NotEnrolled::Denied)?;
+    authorize_node_write(host, &view, &request.token, &request.node).map_err(NotEnrolled::Denied)?;
     let acl = view.store.acl();
-    let token = acl.token_by(&digest(&asked.token)).filter(|token| token.accessor != Token::ANONYMOUS);
+    let token = acl.token_by(&digest(&request.token)).filter(|token| token.accessor != Token::ANONYMOUS);
     // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
     let has_rule = |token: &Arc<Token>| {
-        acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &asked.node)
+        acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &request.node)
     };
     if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
-        return Err(NotEnrolled::NoCredential(asked.node.clone()));
+        return Err(NotEnrolled::NoCredential(request.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
     let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
-    Ok((Arc::clone(authority), AgentIdentity { node: asked.node.to_string(), token }))
+    Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
 }
 
 /// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
 /// `key` is the primary gossip key.
-pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
-    settings_for(host, asked, None, key).await
+pub async fn settings<H: Host>(host: &H, request: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
+    settings_for(host, request, None, key).await
 }
 
 /// As [`settings`]. An invitation admits only the `machine` that used it first.
 pub async fn settings_for<H: Host>(
     host: &H,
-    asked: &AskedSettings,
+    request: &AskedSettings,
     machine: Option<Uuid>,
     key: Option<&Key>,
 ) -> Result<String, NotEnrolled> {
     let config = &host.facts().config;
     let authorization = config.auto_config.authorization.as_ref().ok_or(NotEnrolled::NoSettings)?;
-    if asked.datacenter != config.datacenter {
+    if request.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
-    let claims = claims(authorization, issuers(host), &asked.token, host.unix_ms() / 1000).await?;
-    admit(authorization, &claims, &asked.node)?;
+    let claims = claims(authorization, issuers(host), &request.token, host.unix_ms() / 1000).await?;
+    check_assertions(authorization, &claims, &request.node)?;
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());
     }
-    let secrets = match Invitation::of(&asked.token, authorization) {
-        Some(invitation) => invitation.redeem(host, &asked.node, machine).await?,
-        None => tokens::create(host, &asked.node).await?,
+    let secrets = match Invitation::of(&request.token, authorization) {
+        Some(invitation) => invitation.redeem(host, &request.node, machine).await?,
+        None => tokens::create(host, &request.node).await?,
     };
     let down_policy = match config.acl.down {
         DownPolicy::ExtendCache => "extend-cache",
@@ -179,7 +179,7 @@ async fn claims(
 }
 
 /// Checks the claims of an introduction token against the configured assertions for this node name.
-fn admit(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
+fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
     // The name is substituted into a filter expression, so other characters could inject into it.
     let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let holds = |assertion: &&String| {
@@ -208,8 +208,9 @@ mod tests {
         let assertions = vec!["value.node_name == \"${node}\"".to_owned()];
         let authorization = Authorization { trust, assertions };
         let verified = |jwt| claims(&authorization, None, jwt, 1_800_000_000).now_or_never().expect("no I/O");
-        let admitted =
-            |node: &str| admit(&authorization, &verified(JWT).expect("valid"), node).map_err(|why| why.to_string());
+        let admitted = |node: &str| {
+            check_assertions(&authorization, &verified(JWT).expect("valid"), node).map_err(|reason| reason.to_string())
+        };
         assert_eq!(admitted("web"), Ok(()));
         for other in ["db", "", "x\" or value.node_name == \"web", "web\\", "web or x"] {
             let refused = admitted(other).expect_err(other);

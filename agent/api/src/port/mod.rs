@@ -3,13 +3,13 @@
 //! The runtime and the simulator call [`admit`] for every request, and [`serve`] for an [`Endpoint::Unary`]. A
 //! certificate only opens the port. The token is checked where the request is executed, as for HTTP.
 
-mod caller;
+mod connection;
 pub mod enrol;
 pub mod restore;
 mod submission;
 mod wan;
 
-pub use caller::{Caller, Peer};
+pub use connection::{Caller, Peer};
 
 use crate::acl::Stranger;
 use crate::cache::views::{self, Format};
@@ -225,16 +225,16 @@ pub enum PortError {
 }
 
 /// Decides whether a caller may use a path, before the body is read.
-pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint, PortError> {
+pub fn admit<H: ClusterMember>(host: &H, connection: &Caller, path: &str) -> Result<Endpoint, PortError> {
     let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
     match endpoint {
         // These carry their own credential.
         Endpoint::Certificate | Endpoint::Settings => {
-            return if caller.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
+            return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
         }
-        _ if caller.peer == Peer::Unverified => return Err(PortError::Unverified),
+        _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),
         Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
-            if caller.peer != Peer::Server {
+            if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
         }
@@ -246,17 +246,18 @@ pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<
         | Endpoint::Follow
         | Endpoint::Subscribe { .. }
         | Endpoint::Save { .. } => {
-            caller.check_cluster(host)?;
-            caller.check_revocation(host)?;
+            connection.check_cluster(host)?;
+            connection.check_revocation(host)?;
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
     if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe { .. })
-        && caller.subscribed.swap(true, Ordering::Relaxed)
+        && connection.subscribed.swap(true, Ordering::Relaxed)
     {
         return Err(Unserved::Busy.into());
     }
-    let has_greeted = if remote::is_remote(path) { caller.remote().is_some() } else { caller.hello().is_some() };
+    let has_greeted =
+        if remote::is_remote(path) { connection.remote().is_some() } else { connection.hello().is_some() };
     let is_greeting = matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello);
     if has_greeted || is_greeting { Ok(endpoint) } else { Err(PortError::NoHello) }
 }
@@ -264,20 +265,20 @@ pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<
 /// Serves a request that [`admit`] has accepted, and encodes the response.
 pub async fn serve<H: ClusterMember>(
     host: &H,
-    caller: &Caller,
+    connection: &Caller,
     request: Unary,
     body: Bytes,
 ) -> Result<Message, PortError> {
     let response = match request {
         Unary::Call | Unary::BatchedCall => {
             let batched = request == Unary::BatchedCall;
-            return Ok(serve_forwarded(host, forwarded(caller, body)?, batched).await.into());
+            return Ok(serve_forwarded(host, forwarded(connection, body)?, batched).await.into());
         }
         Unary::Submit { token } => {
             let (submission, token) = with_token(&body, token)?;
             let size = body.len();
             drop(body);
-            rpc::encode(&Box::pin(submission::submit(host, caller, Submission { token, ..submission }, size)).await)
+            rpc::encode(&Box::pin(submission::submit(host, connection, Submission { token, ..submission }, size)).await)
         }
         Unary::Identify { age: true } => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
         Unary::Identify { age: false } => {
@@ -285,9 +286,9 @@ pub async fn serve<H: ClusterMember>(
             let secret = decode_request::<String>(&body)?;
             rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
         }
-        Unary::Part(format) => part(host, caller, format, &body).await?,
+        Unary::Part(format) => part(host, connection, format, &body).await?,
         Unary::Remote { age } => {
-            let from = caller.remote().ok_or(PortError::NoHello)?;
+            let from = connection.remote().ok_or(PortError::NoHello)?;
             let request = decode_request(&body)?;
             drop(body);
             return Ok(Box::pin(wan::serve(host, from, request, age)).await);
@@ -297,13 +298,13 @@ pub async fn serve<H: ClusterMember>(
             rows::encode(Box::pin(rows::part(host, &datacenter, request)).await, age)
         }
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
-        Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
+        Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Echo => body,
         Unary::Monitor => {
-            rpc::encode(&monitors::receive(host, caller.node(&host.view().store), decode_request(&body)?))
+            rpc::encode(&monitors::receive(host, connection.node(&host.view().store), decode_request(&body)?))
         }
-        Unary::Protected => rpc::encode(&monitors::protected(host, caller.node(&host.view().store))),
-        Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
+        Unary::Protected => rpc::encode(&monitors::protected(host, connection.node(&host.view().store))),
+        Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),
     };
     Ok(response.into())
 }
@@ -313,14 +314,14 @@ pub fn with_token<T: DeserializeOwned>(body: &[u8], token: bool) -> Result<(T, S
     if token { decode_request(body) } else { Ok((decode_request(body)?, String::new())) }
 }
 
-fn forwarded(caller: &Caller, body: Bytes) -> Result<Forwarded, Malformed> {
+fn forwarded(connection: &Caller, body: Bytes) -> Result<Forwarded, Malformed> {
     let mut forwarded: Forwarded = decode_request(&body)?;
     if body.len() - forwarded.call.body.len() > HEAD_MAX {
         return Err(Malformed);
     }
     // A blocking query must not hold the encoded copy.
     drop(body);
-    if let Some(node) = caller.certified_node() {
+    if let Some(node) = connection.certified_node() {
         forwarded.call.agent = Some(node.into());
     }
     Ok(forwarded)
@@ -330,7 +331,7 @@ fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
     if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
 }
 
-async fn part<H: Host>(host: &H, caller: &Caller, format: PartFormat, body: &[u8]) -> Result<Bytes, PortError> {
+async fn part<H: Host>(host: &H, connection: &Caller, format: PartFormat, body: &[u8]) -> Result<Bytes, PortError> {
     let request = match format {
         PartFormat::FirstLayout | PartFormat::Scope => AskedPart::without_token(decode_request(body)?, None),
         PartFormat::Fingerprint => {
@@ -340,7 +341,7 @@ async fn part<H: Host>(host: &H, caller: &Caller, format: PartFormat, body: &[u8
         PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
     };
     let view = if request.current { current(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
-    let rows = caller.rows(host, &*caught_up(view)?, &request)?;
+    let rows = connection.rows(host, &*caught_up(view)?, &request)?;
     let rows = if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows };
     Ok(rows.encode(request.known))
 }

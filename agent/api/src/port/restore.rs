@@ -1,6 +1,6 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
-use crate::authorize::{self, By, step, submit};
+use crate::authorize::{self, By, submit, submit_for_client};
 use crate::call::{Call, Method, Params, Reply};
 use crate::conditions::accessors;
 use crate::dispatch;
@@ -104,22 +104,24 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
     let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
-    let by = By::Token(token);
+    let submitter = By::Token(token);
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {
-        let count = stage(host, id, store, by).await?;
+        let count = stage(host, id, store, submitter).await?;
         if !predecessors.is_empty() {
-            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, by).await? {
+            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, submitter)
+                .await?
+            {
                 return Ok(());
             }
             warnings.extend(origin.source.cluster.map(|_| NO_SUCCESSOR.to_owned()));
         }
-        apply(host, RestoreCommand::Commit { id, count }, by).await
+        apply(host, RestoreCommand::Commit { id, count }, submitter).await
     };
     if let Err(reply) = steps.await {
         // If this fails too, the staged rows are removed after a timeout.
-        submit(host, Command::Restore(RestoreCommand::Abort { id }), by, || {}).await;
+        submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
         return Err(reply);
     }
     if host.speakers().enabled() {
@@ -129,12 +131,12 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
 }
 
 /// Returns false, with nothing changed, if the cluster has not reached the feature level.
-async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<bool, Reply> {
+async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<bool, Reply> {
     // A server of an earlier release could not read the request.
     if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
         return Ok(false);
     }
-    match step(host, &Command::Restore(command), by).await {
+    match submit_for_client(host, &Command::Restore(command), submitter).await {
         Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
         result => applied(result).map(|()| true),
     }
@@ -142,8 +144,8 @@ async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, by: By<
 
 /// Sends the rows of a restore through the log, and returns the number of steps.
 #[doc(hidden)]
-pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Result<u64, Reply> {
-    apply(host, RestoreCommand::Begin { id }, by).await?;
+pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: By<'_>) -> Result<u64, Reply> {
+    apply(host, RestoreCommand::Begin { id }, submitter).await?;
     // The backup may be one of a release that did not state the level.
     let mut tables = store.to_backup().tables().peekable();
     let mut number = 0;
@@ -156,15 +158,15 @@ pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Res
             bytes += table.len();
             rows.push(table.into());
         }
-        apply(host, RestoreCommand::Stage { id, number, rows }, by).await?;
+        apply(host, RestoreCommand::Stage { id, number, rows }, submitter).await?;
         number += 1;
     }
     Ok(number)
 }
 
 /// Repeats a step until it has certainly been applied.
-async fn apply<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<(), Reply> {
-    applied(step(host, &Command::Restore(command), by).await)
+async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<(), Reply> {
+    applied(submit_for_client(host, &Command::Restore(command), submitter).await)
 }
 
 fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
@@ -172,7 +174,7 @@ fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
         Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
         Ok(Some(_done)) => Ok(()),
         Ok(None) => Err(outcome_unknown()),
-        Err(why) => Err(given_up(why)),
+        Err(reason) => Err(given_up(reason)),
     }
 }
 

@@ -16,12 +16,15 @@ const CONDITIONS_MAX: usize = 64 << 10;
 const NAME_MAX: usize = 64 << 10;
 
 /// Validates and applies a command from an agent. `size` is the size of the request in bytes.
-pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submission, size: usize) -> Submitted {
-    let command = match validate(submission.command, size, caller) {
+pub(super) async fn submit<H: Host>(host: &H, connection: &Caller, submission: Submission, size: usize) -> Submitted {
+    let command = match validate(submission.command, size, connection) {
         Ok(command) => command,
         // As an outcome, so that the agent logs the reason.
-        Err(why) => {
-            return Submitted::Applied(Outcome::Refused(Refusal::Denied { why: why.to_string(), rule: String::new() }));
+        Err(reason) => {
+            return Submitted::Applied(Outcome::Refused(Refusal::Denied {
+                why: reason.to_string(),
+                rule: String::new(),
+            }));
         }
     };
     // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
@@ -37,12 +40,12 @@ pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submi
     if let Some(token) = node_token
         && matches!(submitted, Submitted::Applied(Outcome::Done))
     {
-        caller.wrote_node(&token);
+        connection.wrote_node(&token);
     }
     submitted
 }
 
-fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, PortError> {
+fn validate(command: Command, size: usize, connection: &Caller) -> Result<Command, PortError> {
     let (node, names): (&str, Vec<&str>) = match &command {
         Command::Register(register) => {
             let service = register.service.iter().flat_map(|service| [&*service.id, &service.name]);
@@ -66,7 +69,7 @@ fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, P
     if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
         return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });
     }
-    caller.speaks_for(node)?;
+    connection.require_node(node)?;
     Ok(match command {
         Command::Register(register) => Command::Register(Box::new(registration::complete(*register)?)),
         other => other,

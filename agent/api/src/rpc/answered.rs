@@ -44,7 +44,7 @@ pub fn decode_answered(bytes: &Bytes) -> Result<Answered, Malformed> {
         (Head::Reply { status, headers, length }, body) if body.len() == length => {
             Ok(Answered::Reply(Reply { status, headers, body: bytes.slice_ref(body), stream: None }))
         }
-        (Head::Unserved(why), []) => Ok(Answered::Unserved(why)),
+        (Head::Unserved(reason), []) => Ok(Answered::Unserved(reason)),
         _ => Err(Malformed),
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct CachedLeaf {
 impl CachedLeaf {
     /// Whether it is valid at this date, and not yet due for renewal. The date is checked as well as the boot clock,
     /// which stops while a machine is paused.
-    fn suits(&self, unix_ms: u64) -> bool {
+    fn is_fresh_at(&self, unix_ms: u64) -> bool {
         let Range { start, end } = self.dates;
         (start..end - end.saturating_sub(start) / 4).contains(&unix_ms)
     }
@@ -108,11 +108,11 @@ impl LeafCache {
         let Entry { cached, used, retry, problem } = leaves.get_mut(service)?;
         *used = now;
         let waits = retry.is_some_and(|(at, _)| now < at);
-        if !waits && now < cached.due(roots) && cached.suits(unix_ms) {
+        if !waits && now < cached.due(roots) && cached.is_fresh_at(unix_ms) {
             *retry = None;
             *problem = None;
         }
-        (now < cached.due(roots) && (waits || cached.suits(unix_ms))).then(|| Arc::clone(cached))
+        (now < cached.due(roots) && (waits || cached.is_fresh_at(unix_ms))).then(|| Arc::clone(cached))
     }
 
     /// Notes why a renewal has failed. Returns the cached certificate if it is still valid, or if the date is in doubt.
@@ -131,7 +131,7 @@ impl LeafCache {
         let name = new.leaf.service.clone();
         let now = new.issued;
         let mut backoff = leaves.get(&name).and_then(|old| old.retry).map_or(RENEWAL_BACKOFF, |(_, backoff)| backoff);
-        let retry = (!new.suits(unix_ms)).then(|| (now + backoff.delay(rng), backoff));
+        let retry = (!new.is_fresh_at(unix_ms)).then(|| (now + backoff.delay(rng), backoff));
         if let Some(Entry { cached: old, .. }) = leaves.get(&name) {
             let is_alike = old.roots.index == new.roots.index && old.hosts == new.hosts;
             if is_alike && new.roots.seen < old.issued {

@@ -121,9 +121,9 @@ async fn create_configured<H: Host>(host: &H) {
 }
 
 /// Warns once of each configured token that was `present` at the last call, and no longer is.
-fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) {
-    let config = speakers.config();
-    let tokens = speakers.tokens();
+fn warn_of_deletions(resolver: &Speakers, acl: &Acl, present: &mut Vec<Secret>) {
+    let config = resolver.config();
+    let tokens = resolver.tokens();
     let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
     let previous = std::mem::take(present);
     for (token, secret) in ConfiguredToken::ALL.into_iter().zip(secrets) {
@@ -139,7 +139,7 @@ fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) 
 }
 
 /// The command that creates the first row which the configuration requires and the catalog lacks.
-fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
+fn missing_row(resolver: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
     let missing = |secret: &Secret, token: ConfiguredToken, grants| {
         let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
         let secret = secret.clone();
@@ -150,7 +150,7 @@ fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand
         absent.then(|| Arc::new(Token { secret, description, grants, created_ms: now_ms, ..Token::default() }))
     };
     let policy = |id| Grants { policies: vec![id], ..Grants::default() };
-    let config = speakers.config();
+    let config = resolver.config();
     if let Some(token) = missing(&config.initial_management, ConfiguredToken::MANAGEMENT, policy(AclPolicy::MANAGEMENT))
     {
         return Some(AclCommand::Bootstrap { token, reset: Some(acl.bootstrapped()) });
@@ -169,7 +169,7 @@ fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand
             ..AclPolicy::default()
         }))));
     };
-    let tokens = speakers.tokens();
+    let tokens = resolver.tokens();
     let dns = TemplatedPolicy { template: PolicyTemplate::Dns, name: String::new(), datacenters: Vec::new() };
     missing(&tokens.agent, ConfiguredToken::AGENT, policy(servers.id))
         .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, Grants { templates: vec![dns], ..Grants::default() }))

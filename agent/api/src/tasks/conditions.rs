@@ -202,17 +202,17 @@ fn duplicate_datacenter<H: Host>(host: &H, servers: &[Member]) -> Option<Conditi
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
 async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
-    let speakers = host.speakers();
+    let resolver = host.speakers();
     let config = &host.facts().config;
     let view = host.view();
     let mut found = Vec::new();
-    if !speakers.enabled() {
+    if !resolver.enabled() {
         return Some(found);
     }
     if config.server && !view.caught_up {
         return None;
     }
-    let tokens = speakers.tokens();
+    let tokens = resolver.tokens();
     let default = tokens.default.reveal();
     let dns = tokens.dns.reveal();
     for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
@@ -221,8 +221,8 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
         }
     }
     if !config.addresses.dns.is_empty()
-        && let Some(speaker) = authorize::resolve(host, &view, &speakers.secret_for_dns()).await.transpose()?.ok()
-        && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !speaker.may.reads_any(*of))
+        && let Some(caller) = authorize::resolve(host, &view, &resolver.secret_for_dns()).await.transpose()?.ok()
+        && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of))
     {
         let cause = if dns.is_empty() {
             "acl.tokens.dns is not set".to_owned()
@@ -319,9 +319,9 @@ async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) 
     }
     found.extend(connection_failure(&servers, &responses));
     let has_cluster = !config.server || host.view().algorithm.is_some();
-    let all_told = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
+    let all_reported = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
     let deciding = if config.server { &statuses[..1] } else { &statuses };
-    if has_cluster && all_told && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
+    if has_cluster && all_reported && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
         found.push(no_leader(status::failed_servers(host).into_iter()));
     }
     // A server counts itself, so that one wrong peer is no majority.

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// How far the dates of servers that agree may differ.
 const TOLERANCE_MS: u64 = 60_000;
 /// How long the date of a single server must be steady.
-const PROBATION: Duration = Duration::from_secs(3600);
+const STEADY_MIN: Duration = Duration::from_secs(3600);
 
 /// How long this machine's date has not jumped, as far as these calls have seen.
 pub(super) fn steady_for<H: Host>(host: &H) -> Duration {
@@ -29,7 +29,7 @@ pub(super) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Resu
 pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     let voters: Vec<_> = host.view().servers.iter().filter(|server| server.voter).cloned().collect();
     let own = host.unix_ms();
-    let steady = (steady_for(host) >= PROBATION).then_some(own);
+    let steady = (steady_for(host) >= STEADY_MIN).then_some(own);
     if voters.len() <= 1 {
         return steady;
     }

@@ -26,7 +26,7 @@ const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
 /// Interval at which a dependency that is still in use is reported again. The catalog drops it after twice as long.
 const REPEAT: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent repeatedly.
-const NOTED_MAX: usize = 2048;
+const TRACKED_MAX: usize = 2048;
 /// As [`REPEAT`] while the catalog may have dropped some, so that they return once there is room.
 const REPEAT_WHEN_FULL: Duration = Duration::from_secs(30);
 /// Maximum number of dependencies in one report, and of one node in the catalog.
@@ -38,56 +38,57 @@ const NAME_MAX: usize = 255;
 
 /// The services that clients on this node have looked up.
 #[derive(Debug, Default)]
-pub struct Dependencies(Mutex<BTreeMap<Dependency, Noted>>);
+pub struct Dependencies(Mutex<BTreeMap<Dependency, Usage>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Noted {
-    asked: Instant,
-    told: Option<Instant>,
+struct Usage {
+    last_used: Instant,
+    reported: Option<Instant>,
 }
 
-impl Noted {
+impl Usage {
     /// Whether it must be reported to the catalog.
-    fn is_news(self, repeat: Duration) -> bool {
-        self.told.is_none_or(|told| self.asked.since(told) >= repeat)
+    fn needs_report(self, repeat: Duration) -> bool {
+        self.reported.is_none_or(|reported| self.last_used.since(reported) >= repeat)
     }
 }
 
 impl Dependencies {
-    fn noted(&self) -> MutexGuard<'_, BTreeMap<Dependency, Noted>> {
+    fn usage(&self) -> MutexGuard<'_, BTreeMap<Dependency, Usage>> {
         lock(&self.0)
     }
 
     /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
-        let Some(by) = asker(local, client).filter(|_| service.len() <= NAME_MAX && !service.is_empty()) else {
+        let Some(by) = client_instance(local, client).filter(|_| service.len() <= NAME_MAX && !service.is_empty())
+        else {
             return;
         };
         let dependency = Dependency { by, service: ServiceName::from(&*folded(service)) };
-        let mut noted = self.noted();
-        let full = noted.len() >= NOTED_MAX;
-        match noted.get_mut(&dependency) {
-            Some(known) => known.asked = now,
+        let mut usage = self.usage();
+        let full = usage.len() >= TRACKED_MAX;
+        match usage.get_mut(&dependency) {
+            Some(known) => known.last_used = now,
             None if full => {}
             None => {
-                noted.insert(dependency, Noted { asked: now, told: None });
+                usage.insert(dependency, Usage { last_used: now, reported: None });
             }
         }
     }
 
     /// Reports everything again, because the catalog may have lost it.
     pub(super) fn resend(&self, now: Instant) {
-        let mut noted = self.noted();
-        noted.retain(|_, noted| now.since(noted.asked) < REPEAT);
-        noted.values_mut().for_each(|noted| noted.told = None);
+        let mut usage = self.usage();
+        usage.retain(|_, usage| now.since(usage.last_used) < REPEAT);
+        usage.values_mut().for_each(|usage| usage.reported = None);
     }
 
-    fn news(&self) -> Vec<Dependency> {
-        let noted = self.noted();
-        let repeat = if noted.len() > REPORT_MAX { REPEAT_WHEN_FULL } else { REPEAT };
-        noted
+    fn unreported(&self) -> Vec<Dependency> {
+        let usage = self.usage();
+        let repeat = if usage.len() > REPORT_MAX { REPEAT_WHEN_FULL } else { REPEAT };
+        usage
             .iter()
-            .filter(|(_, noted)| noted.is_news(repeat))
+            .filter(|(_, usage)| usage.needs_report(repeat))
             .map(|(dependency, _)| dependency.clone())
             .take(REPORT_MAX)
             .collect()
@@ -95,34 +96,34 @@ impl Dependencies {
 
     /// Evicts old entries before the table is full. Returns whether any that are still in use were evicted.
     fn evict(&self, local: &LocalView, now: Instant) -> bool {
-        let mut noted = self.noted();
-        let was_full = noted.len() > REPORT_MAX;
-        noted.retain(|Dependency { by, .. }, noted| {
-            now.since(noted.asked) < REPEAT && (by.is_empty() || local.services.contains_key(by))
+        let mut usage = self.usage();
+        let was_full = usage.len() > REPORT_MAX;
+        usage.retain(|Dependency { by, .. }, usage| {
+            now.since(usage.last_used) < REPEAT && (by.is_empty() || local.services.contains_key(by))
         });
-        if was_full && noted.len() <= REPORT_MAX {
-            noted.values_mut().for_each(|noted| noted.told = None);
+        if was_full && usage.len() <= REPORT_MAX {
+            usage.values_mut().for_each(|usage| usage.reported = None);
         }
-        if noted.len() < NOTED_MAX - REPORT_MAX {
+        if usage.len() < TRACKED_MAX - REPORT_MAX {
             return false;
         }
-        let middle = median(noted.values().map(|noted| noted.asked));
-        noted.retain(|_, noted| noted.asked > middle);
+        let middle = median(usage.values().map(|usage| usage.last_used));
+        usage.retain(|_, usage| usage.last_used > middle);
         true
     }
 
-    fn told(&self, dependencies: &[Dependency], now: Instant) {
-        let mut noted = self.noted();
+    fn mark_reported(&self, dependencies: &[Dependency], now: Instant) {
+        let mut usage = self.usage();
         for dependency in dependencies {
-            if let Some(noted) = noted.get_mut(dependency) {
-                noted.told = Some(now);
+            if let Some(usage) = usage.get_mut(dependency) {
+                usage.reported = Some(now);
             }
         }
     }
 }
 
 /// The id of the instance with this address; an empty id for the node itself; `None` for another machine.
-fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
+fn client_instance(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
     let client = client.to_canonical();
     let has = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client);
     if client.is_loopback() || has(&local.node.address) {
@@ -140,16 +141,16 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
         if dependencies.evict(&host.local(), host.now()) {
             sleep(host, EVICTION_INTERVAL).await;
         }
-        let news = dependencies.news();
+        let unreported = dependencies.unreported();
         let offered = || offered_level(&host.local().members, &facts.config.datacenter);
         // Older servers could not read it.
-        if news.is_empty() || offered().is_none_or(|level| level < JOURNAL_LEVEL) {
+        if unreported.is_empty() || offered().is_none_or(|level| level < JOURNAL_LEVEL) {
             continue;
         }
-        let command = Command::Depend { node: facts.node_name.as_str().into(), on: news.clone() };
+        let command = Command::Depend { node: facts.node_name.as_str().into(), on: unreported.clone() };
         let token = host.speakers().credential(&Credential::Agent);
         // Before the write, so that a `resend` during it is not lost.
-        dependencies.told(&news, host.now());
+        dependencies.mark_reported(&unreported, host.now());
         match authorize::submit(host, command, By::Token(&token), || {}).await {
             Pushed::Applied(Outcome::Done) => backoff = RETRY,
             // The node is not in the catalog yet, or there is no leader.
@@ -183,18 +184,18 @@ mod tests {
         {
             all.ask(&local, client.parse().expect("an address"), service, at(1));
         }
-        let mut news = all.news();
-        news.sort();
+        let mut unreported = all.unreported();
+        unreported.sort();
         let of = |by: &str| Dependency { by: by.into(), service: "db".into() };
-        assert_eq!(news, [of(""), of("web-1")], "not what asks from elsewhere");
-        all.told(&news, at(2));
+        assert_eq!(unreported, [of(""), of("web-1")], "not what asks from elsewhere");
+        all.mark_reported(&unreported, at(2));
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3));
-        assert_eq!(all.news(), [], "the catalog knows it");
+        assert_eq!(all.unreported(), [], "the catalog knows it");
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT);
-        assert_eq!(all.news(), [of("")], "it would forget it");
+        assert_eq!(all.unreported(), [of("")], "it would forget it");
         (0..REPORT_MAX).for_each(|n| all.ask(&local, [127, 0, 0, 1].into(), &n.to_string(), at(3) + REPEAT));
-        (0..2).for_each(|_| all.told(&all.news(), at(3) + REPEAT));
+        (0..2).for_each(|_| all.mark_reported(&all.unreported(), at(3) + REPEAT));
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT + REPEAT_WHEN_FULL);
-        assert_eq!(all.news(), [of("")], "it may have had no room");
+        assert_eq!(all.unreported(), [of("")], "it may have had no room");
     }
 }

@@ -66,15 +66,15 @@ pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
     request: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {
     let mut refusal = None;
-    let mut silence = "no server is known: name some in retry_join".to_owned();
+    let mut failure = "no server is known: name some in retry_join".to_owned();
     for server in servers {
         match request(server).await {
             Ok(response) => return Ok(response),
-            Err(Failed::Refused(why)) => refusal = Some(format!("{server}: {why}")),
-            Err(Failed::NotSent | Failed::Lost) => silence = format!("{server} does not answer"),
+            Err(Failed::Refused(reason)) => refusal = Some(format!("{server}: {reason}")),
+            Err(Failed::NotSent | Failed::Lost) => failure = format!("{server} does not answer"),
         }
     }
-    Err(refusal.unwrap_or(silence))
+    Err(refusal.unwrap_or(failure))
 }
 
 /// Requests a new certificate from one of these servers.
@@ -84,13 +84,13 @@ pub async fn obtain(
     servers: Vec<SocketAddr>,
     token: &Secret,
 ) -> Result<(), String> {
-    let wanted = &facts.config.tls.auto_encrypt;
+    let config = &facts.config.tls.auto_encrypt;
     let request = AskedCertificate {
         datacenter: facts.config.datacenter.clone(),
         node: facts.node_name.clone(),
         key: Vec::new(),
-        names: wanted.names.clone(),
-        addresses: wanted.addresses.clone(),
+        names: config.names.clone(),
+        addresses: config.addresses.clone(),
         token: token.reveal().to_owned(),
     };
     first_response(servers, |server| certificate.request(server, request.clone())).await

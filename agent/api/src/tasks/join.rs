@@ -75,9 +75,9 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
 }
 
 /// Waits for a condition on the servers.
-async fn until<H: Host>(host: &H, interval: Duration, holds: impl Fn() -> bool) {
+async fn until<H: Host>(host: &H, interval: Duration, condition: impl Fn() -> bool) {
     let mut seen = host.leadership();
-    while !holds() {
+    while !condition() {
         host.pause(host.now().until_tick((interval / 2).max(POLL_INTERVAL_MIN)), seen).await;
         seen = host.leadership();
     }
@@ -306,10 +306,10 @@ impl<H: Host> Pool for Wan<'_, H> {
 }
 
 /// The addresses to remember for the next start: the servers, also failed ones, and then the other live members.
-pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
+pub fn peers(members: &[Member], own_id: uuid::Uuid) -> Vec<SocketAddr> {
     let is_peer = |member: &&Member| member.is_live() || (member.status == MemberStatus::Dead && member.is_server());
     let mut peers: Vec<_> =
-        members.iter().filter(|member| member.id != me && !member.is_foreign()).filter(is_peer).collect();
+        members.iter().filter(|member| member.id != own_id && !member.is_foreign()).filter(is_peer).collect();
     if !peers.iter().any(|member| member.is_live()) {
         return Vec::new();
     }

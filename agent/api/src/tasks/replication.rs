@@ -70,7 +70,7 @@ enum Error {
 impl From<WanError> for Error {
     fn from(error: WanError) -> Self {
         match error {
-            WanError::Denied(why) => Self::Token(why),
+            WanError::Denied(reason) => Self::Token(reason),
             WanError::Unknown => Self::NoPrimary,
             other => Self::Wan(other),
         }

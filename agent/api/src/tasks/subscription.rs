@@ -15,13 +15,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How long a subscription lasts at most, so that agents spread over servers that came later.
-const TERM: Duration = Duration::from_secs(600);
+const LIFETIME: Duration = Duration::from_secs(600);
 /// The same for a server that had no leader to begin with.
-const TERM_WITHOUT_LEADER: Duration = Duration::from_secs(5);
+const LIFETIME_WITHOUT_LEADER: Duration = Duration::from_secs(5);
 /// How long a server may take to respond to the first heartbeat.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after any later heartbeat.
-const SILENCE: Duration = Duration::from_secs(4);
+const SILENCE_MAX: Duration = Duration::from_secs(4);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
 const RECONNECT_JITTER: Duration = Duration::from_millis(250);
@@ -66,7 +66,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     loop {
         while cache.lock().is_empty() {
-            cache.wanted().await;
+            cache.next_change().await;
         }
         let leadership = host.leadership();
         let started = host.now();
@@ -148,7 +148,7 @@ async fn receive_updates<H: Subscriber>(
     let started = host.now();
     let mut had_leader = age < OUTDATED_AFTER;
     // Agents that subscribed together must not move on together.
-    let full_term = TERM.saturating_sub(host.rng().span(TERM / 4));
+    let full_lifetime = LIFETIME.saturating_sub(host.rng().span(LIFETIME / 4));
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
@@ -170,9 +170,9 @@ async fn receive_updates<H: Subscriber>(
             } else if !is_arriving {
                 return Err(Failed::Lost);
             }
-            deadline = host.now() + SILENCE;
+            deadline = host.now() + SILENCE_MAX;
         }
-        let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
+        let interrupt = unless(cache.next_change(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
         if lineage(host) != cluster {
             break;
@@ -195,13 +195,13 @@ async fn receive_updates<H: Subscriber>(
             in_flight = None;
             deadline = Instant(request) + BEAT;
         } else if in_flight.is_some() {
-            deadline = host.now() + SILENCE;
+            deadline = host.now() + SILENCE_MAX;
         }
-        let term = if has_leader { full_term } else { TERM_WITHOUT_LEADER };
+        let lifetime = if has_leader { full_lifetime } else { LIFETIME_WITHOUT_LEADER };
         if token_unknown
             || cache.lock().has_many_abandoned_watches()
             || (had_leader && !has_leader)
-            || host.now().since(started) > term
+            || host.now().since(started) > lifetime
         {
             break;
         }

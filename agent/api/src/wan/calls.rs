@@ -2,7 +2,7 @@
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
 use crate::call::{Call, Method, Params, Reply};
-use crate::forward::{RequestContext, Wait, budget_ms, given_up, pass, servers};
+use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, given_up, servers};
 use crate::host::{Attempt, Host, Operation, await_store};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
@@ -103,7 +103,7 @@ pub(crate) async fn forward<H: Host>(
     destination: Destination,
 ) -> Attempt<Reply> {
     match destination {
-        Destination::Server => pass(host, request, federated_servers(host)).await,
+        Destination::Server => forward_to_any(host, request, federated_servers(host)).await,
         Destination::Datacenter(name) => Attempt::Done(send_call(host, request, &name, false).await),
         Destination::Primary => Attempt::Done(to_primary(host, request).await),
     }
@@ -150,7 +150,7 @@ pub(crate) async fn get<H: Host>(host: &H, datacenter: &str, path: &str, timeout
     let response = send(host, datacenter, Operation::Read, message).await?;
     match rpc::decode_answered(&response).map_err(|error| WanError::Failed(error.to_string()))? {
         Answered::Reply(reply) => Ok(reply),
-        Answered::Unserved(why) => Err(why.into()),
+        Answered::Unserved(reason) => Err(reason.into()),
     }
 }
 
@@ -178,7 +178,7 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,
-        Ok(Answered::Unserved(why)) => given_up(why),
+        Ok(Answered::Unserved(reason)) => given_up(reason),
         Err(error @ WanError::Unreachable { .. }) => {
             Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
         }

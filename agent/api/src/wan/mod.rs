@@ -53,8 +53,8 @@ pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
 
 /// The secret to send to another datacenter. One that is valid only here stays here, and the request is anonymous.
 pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
-    let speakers = host.speakers();
-    let is_recovery = speakers.enabled() && matches!(speakers.without_catalog(secret), Ok(Some(_)));
+    let resolver = host.speakers();
+    let is_recovery = resolver.enabled() && matches!(resolver.without_catalog(secret), Ok(Some(_)));
     let is_local = host.view().store.acl().token_by(&digest(secret)).is_some_and(|token| token.local);
     if is_recovery || is_local { String::new() } else { secret.to_owned() }
 }

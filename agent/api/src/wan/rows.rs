@@ -91,16 +91,17 @@ async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>,
 pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
     let PartRequest { scope, token, max_age } = request;
     let (view, age) = view_within(host, *max_age).await?;
-    let may = authorize::reader(host, &view, scope, token).map_err(|error| WanError::Denied(error.to_string()))?;
+    let permissions = authorize::permissions_for_scope(host, &view, scope, token)
+        .map_err(|error| WanError::Denied(error.to_string()))?;
     let own = Part {
         datacenter: host.facts().config.datacenter.clone(),
-        rows: Filtered::rows(&view.store, scope, &may),
+        rows: Filtered::rows(&view.store, scope, &permissions),
         age,
     };
     let Scope::Prepared(name) = scope else { return Ok(own) };
     let execution = Execution { name: name.clone(), ..Execution::default() };
-    let Some(query) = query::failover(&view.store, &execution, &may) else { return Ok(own) };
-    let retains = finds_any(&view.store, &execution, &may);
+    let Some(query) = query::failover(&view.store, &execution, &permissions) else { return Ok(own) };
+    let retains = finds_any(&view.store, &execution, &permissions);
     drop(view);
     match fail_over(host, &execution, query, retains, token, *max_age).await.0 {
         // The decision to fail over is as old as this state.
@@ -145,8 +146,8 @@ fn candidates(failover: &Failover, by_distance: &[String]) -> Vec<String> {
     candidates
 }
 
-fn finds_any(store: &Store, execution: &Execution, may: &dyn lictor_catalog::Authorizer) -> bool {
-    query::execute(store, execution, may).is_some_and(|found| !found.instances.is_empty())
+fn finds_any(store: &Store, execution: &Execution, permissions: &dyn lictor_catalog::Authorizer) -> bool {
+    query::execute(store, execution, permissions).is_some_and(|found| !found.instances.is_empty())
 }
 
 /// The part of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any, it
@@ -211,8 +212,8 @@ pub(crate) async fn serve_failover<H: Host>(
 ) -> Result<Part, WanError> {
     let (view, age) = view_within(host, max_age).await?;
     let caller = authorize::identify_here(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
-    let may: &May = &caller.may;
-    let rows = Filtered::part(view.store.part_for_query(name, query), may);
+    let permissions: &May = &caller.may;
+    let rows = Filtered::part(view.store.part_for_query(name, query), permissions);
     Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows, age })
 }
 

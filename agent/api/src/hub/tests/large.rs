@@ -36,8 +36,8 @@ impl Bench {
         self.start();
     }
 
-    fn wait(&mut self, id: WaitId, (subject, encoding, may): Key, min_index: Index) {
-        let waiter = Waiter { id, subject, encoding, may, min_index, deadline: Instant(1000) };
+    fn wait(&mut self, id: WaitId, (subject, encoding, permissions): Key, min_index: Index) {
+        let waiter = Waiter { id, subject, encoding, may: permissions, min_index, deadline: Instant(1000) };
         self.hub.wait(waiter, &mut self.answers).unwrap();
         self.start();
     }
@@ -289,8 +289,8 @@ fn key() -> impl Strategy<Value = Key> {
         let filtered = filtered && matches!(query, Query::HealthState { .. });
         let filter = filtered.then(|| Arc::new(Filter::compile("ServiceName == db", shape::CHECK).unwrap()));
         let hidden = Rule { resource: Resource::Node, name: "n2".to_owned(), prefix: true, level: Level::Deny };
-        let may = if restricted { Rights::new(true, &[hidden]).into() } else { May::default() };
-        (Subject::Catalog(query), Encoding { pretty, gzip, filter, ..Encoding::default() }, may)
+        let permissions = if restricted { Rights::new(true, &[hidden]).into() } else { May::default() };
+        (Subject::Catalog(query), Encoding { pretty, gzip, filter, ..Encoding::default() }, permissions)
     })
 }
 

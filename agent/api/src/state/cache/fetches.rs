@@ -25,7 +25,7 @@ pub(crate) struct Fetches {
     running: HashMap<Fetch, Signal>,
     /// A leaky bucket for each kind of name (whether it is remote, and its kind of scope): the time at which it will be
     /// empty. A flood of one kind delays no other.
-    paid_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
+    empty_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
     /// The latest scopes whose fetch got no response. A scope that is requested again is unlikely to be a random name.
     lost: VecDeque<Scope>,
     /// The folded names of all services, and when they were requested. `None` inside: the request failed.
@@ -35,19 +35,19 @@ pub(crate) struct Fetches {
 impl Fetches {
     /// Charges the fetch of a name that may not exist. Returns its delay, or `None` if that would exceed `max`.
     pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
-        let paid_at = self.paid_at(fetch);
-        let delay = paid_at.since(now).saturating_sub(MISS_INTERVAL * MISS_BURST);
+        let empty_at = self.empty_at(fetch);
+        let delay = empty_at.since(now).saturating_sub(MISS_INTERVAL * MISS_BURST);
         if delay > max {
             return None;
         }
-        *paid_at = (*paid_at).max(now) + MISS_INTERVAL;
+        *empty_at = (*empty_at).max(now) + MISS_INTERVAL;
         Some(delay)
     }
 
     /// Takes back the charge for a name that turned out to exist.
     pub(crate) fn refund(&mut self, fetch: &Fetch) {
-        let paid_at = self.paid_at(fetch);
-        *paid_at = *paid_at - MISS_INTERVAL;
+        let empty_at = self.empty_at(fetch);
+        *empty_at = *empty_at - MISS_INTERVAL;
     }
 
     pub(crate) fn note_lost(&mut self, scope: &Scope) {
@@ -60,13 +60,13 @@ impl Fetches {
         self.lost.contains(scope)
     }
 
-    fn paid_at(&mut self, fetch: &Fetch) -> &mut Instant {
+    fn empty_at(&mut self, fetch: &Fetch) -> &mut Instant {
         let kind = match fetch {
             Fetch::View(scope) => (false, Some(discriminant(scope))),
             Fetch::Remote((_, scope)) => (true, Some(discriminant(scope))),
             Fetch::ServiceNames => (false, None),
         };
-        self.paid_at.entry(kind).or_default()
+        self.empty_at.entry(kind).or_default()
     }
 }
 

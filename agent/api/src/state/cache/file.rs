@@ -23,7 +23,7 @@ struct Header {
     token_expires_ms: Option<u64>,
     history: Option<History>,
     /// The highest index of a view that is not in the file.
-    floor: Index,
+    evicted_index: Index,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -91,19 +91,19 @@ fn migrate((token_digest, confirmed_unix_ms, views): FirstContent) -> Content {
 impl Entries {
     /// A snapshot, if any rows have changed since the last one.
     pub fn to_save(&mut self, now: Instant, unix_ms: u64) -> Option<Snapshot> {
-        if !std::mem::take(&mut self.changed) {
+        if !std::mem::take(&mut self.has_unsaved_changes) {
             return None;
         }
         let date = |age: Duration| unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let mut floor = self.floor;
+        let mut evicted_index = self.evicted_index;
         let mut views = Vec::new();
         for (scope, view) in self.views.iter() {
-            let Some(held) = view.held(now).filter(|_| view.is_subscribed()) else {
-                floor = floor.max(view.index);
+            let Some(cached) = view.cached_rows(now).filter(|_| view.is_subscribed()) else {
+                evicted_index = evicted_index.max(view.index);
                 continue;
             };
-            let confirmed_unix_ms = date(held.age);
-            views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, held.store));
+            let confirmed_unix_ms = date(cached.age);
+            views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, cached.store));
         }
         let remote = self.remote.iter().filter(|(_, view)| !view.is_missing()).map(
             |(key, RemoteView { rows, requested, .. })| {
@@ -115,7 +115,7 @@ impl Entries {
         let token_digest = digest(&self.token);
         let token_expires_ms = self.token_expires_ms;
         Some(Snapshot {
-            header: Header { token_digest, token_expires_ms, history: self.position.history, floor },
+            header: Header { token_digest, token_expires_ms, history: self.position.history, evicted_index },
             views,
             remote: remote.collect(),
         })
@@ -124,7 +124,7 @@ impl Entries {
     /// Makes [`Entries::to_save`] return a snapshot even if only the times of confirmation have changed.
     #[doc(hidden)]
     pub fn mark_unsaved(&mut self) {
-        self.changed |= !self.is_empty() || !self.remote.is_empty();
+        self.has_unsaved_changes |= !self.is_empty() || !self.remote.is_empty();
     }
 
     /// Replaces the views by those of a file, if it is for the same token.
@@ -136,7 +136,7 @@ impl Entries {
         if header.token_digest != digest(&self.token) {
             return Ok(());
         }
-        self.position = Position { history: header.history, index: header.floor, ..Position::default() };
+        self.position = Position { history: header.history, index: header.evicted_index, ..Position::default() };
         self.forget();
         let confirmation = |date| Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(date)));
         for (RemoteHeader { key, datacenter, confirmed_unix_ms }, store) in remote {
@@ -165,11 +165,11 @@ impl Entries {
                 ..self.detach(&scope, now)
             };
             // Without a history, an equal fingerprint may be that of another cluster's rows.
-            self.attach(scope, CachedView { needs_whole: header.history.is_none(), ..view });
+            self.attach(scope, CachedView { needs_full_update: header.history.is_none(), ..view });
         }
         self.position.reached = self.position.confirmed;
         self.token_expires_ms = header.token_expires_ms;
-        self.changed = false;
+        self.has_unsaved_changes = false;
         Ok(())
     }
 }

@@ -63,7 +63,7 @@ impl ClientCache {
     }
 
     /// Waits for the next [`ClientCache::want`]. Only one task may do so.
-    pub(crate) async fn wanted(&self) {
+    pub(crate) async fn next_change(&self) {
         std::future::poll_fn(|context| {
             self.0.subscriber.register(context.waker());
             if self.0.has_work.swap(false, Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }

@@ -78,7 +78,7 @@ pub struct Entries {
     /// The number of evicted views that the server still watches.
     abandoned_watches: usize,
     /// The number of subscribed views.
-    wanted: usize,
+    subscribed_views: usize,
     /// Views that may need a watch.
     unwatched: BTreeSet<Scope>,
     /// Whether all subscribed views need a watch, because a new subscription has started.
@@ -87,7 +87,7 @@ pub struct Entries {
     offline: bool,
     position: Position,
     /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
-    floor: Index,
+    evicted_index: Index,
     /// The secret of the token that all views are filtered for.
     token: String,
     token_expires_ms: Option<u64>,
@@ -99,7 +99,7 @@ pub struct Entries {
     /// Whether a view has shown the mesh's feature level.
     pub(crate) has_mesh: bool,
     /// Whether any rows have changed since the last save.
-    changed: bool,
+    has_unsaved_changes: bool,
 }
 
 pub(crate) fn row_count(store: &Store) -> usize {
@@ -110,7 +110,7 @@ pub(crate) fn row_count(store: &Store) -> usize {
 /// Reading.
 impl Entries {
     pub const fn is_empty(&self) -> bool {
-        self.wanted == 0
+        self.subscribed_views == 0
     }
 
     /// A view that can be served without a fetch.
@@ -119,19 +119,19 @@ impl Entries {
         let view = self.views.get_mut(scope).filter(|view| view.is_live() || (self.offline && view.is_subscribed()))?;
         view.used = now;
         // After a write by this agent, only a view confirmed since then may be served.
-        view.held(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
+        view.cached_rows(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
     }
 
     /// A view as it was last known, for when no server responds.
     pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let view = self.views.get_mut(scope).filter(|view| view.is_subscribed())?;
         view.used = now;
-        view.held(now)
+        view.cached_rows(now)
     }
 
     /// Any view, also one that is not subscribed to.
     pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<CachedRows> {
-        self.views.get(scope)?.held(now)
+        self.views.get(scope)?.cached_rows(now)
     }
 
     /// Whether a name is known to exist, or to have existed. Only then its view is served without servers.
@@ -210,7 +210,7 @@ impl Entries {
             let before = view.version();
             if view.replace_rows(rows) {
                 if is_whole {
-                    view.located = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
+                    view.coordinates_sent = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
                 }
                 view.index = stamp.index.unwrap_or(view.index);
                 view.confirmed = view.confirmed.max(confirmed);
@@ -218,14 +218,14 @@ impl Entries {
                     view.subscription = Subscription::Live;
                 }
             }
-            self.changed |= view.is_subscribed() && view.has_existed && view.version() != before;
+            self.has_unsaved_changes |= view.is_subscribed() && view.has_existed && view.version() != before;
             if view.is_subscribed() {
                 self.unwatched.insert(scope.clone());
             }
         }
-        let held = view.held(Instant(request));
+        let cached = view.cached_rows(Instant(request));
         self.attach(scope, view);
-        held
+        cached
     }
 
     /// Whether a response is from rebuilt servers, which know no token until the backup is restored.
@@ -237,7 +237,7 @@ impl Entries {
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
         for (scope, view) in self.views.iter_mut() {
             match view.watch {
-                Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
+                Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_full_update => {
                     view.index = index.unwrap_or(view.index);
                     view.confirmed = view.confirmed.max(confirmed);
                     view.subscription = Subscription::Live;
@@ -281,12 +281,12 @@ impl Entries {
     /// Drops all views.
     pub fn forget(&mut self) {
         self.views = Table::default();
-        self.changed |= !std::mem::take(&mut self.remote).is_empty();
+        self.has_unsaved_changes |= !std::mem::take(&mut self.remote).is_empty();
         self.fetches.service_names = None;
         self.unwatched.clear();
-        self.changed |= self.wanted > 0;
-        self.wanted = 0;
-        self.floor = self.position.index;
+        self.has_unsaved_changes |= self.subscribed_views > 0;
+        self.subscribed_views = 0;
+        self.evicted_index = self.position.index;
         self.token_expires_ms = None;
     }
 
@@ -301,9 +301,9 @@ impl Entries {
     /// Takes a view out of the cache and its totals, or starts a new one.
     fn detach(&mut self, scope: &Scope, now: Instant) -> CachedView {
         let Some(view) = self.views.remove(scope) else {
-            return CachedView { index: self.floor, used: now, ..CachedView::default() };
+            return CachedView { index: self.evicted_index, used: now, ..CachedView::default() };
         };
-        self.wanted -= usize::from(view.is_subscribed());
+        self.subscribed_views -= usize::from(view.is_subscribed());
         view
     }
 
@@ -317,7 +317,7 @@ impl Entries {
         let query = if let Scope::Prepared(name) = &scope { view.query(name) } else { None };
         let has_query = query.is_some_and(|query| query.template == Template::default());
         view.has_existed |= has_query || view.size() > 0;
-        self.wanted += usize::from(view.is_subscribed());
+        self.subscribed_views += usize::from(view.is_subscribed());
         self.views.insert(scope, view);
         self.enforce_budget();
     }
@@ -325,8 +325,8 @@ impl Entries {
     fn evict(&mut self, scope: &Scope) {
         let view = self.detach(scope, Instant::default());
         self.unwatched.remove(scope);
-        self.floor = self.floor.max(view.index);
-        self.changed |= view.is_subscribed() && view.has_existed;
+        self.evicted_index = self.evicted_index.max(view.index);
+        self.has_unsaved_changes |= view.is_subscribed() && view.has_existed;
         self.abandoned_watches += usize::from(matches!(view.watch, Watch::Open(_)));
     }
 }
@@ -338,7 +338,7 @@ impl Entries {
         let mut view = self.detach(&scope, now);
         if !view.is_subscribed() {
             view.subscription = Subscription::Inactive;
-            self.changed |= view.has_existed;
+            self.has_unsaved_changes |= view.has_existed;
         }
         view.used = now;
         self.unwatched.insert(scope.clone());
@@ -366,12 +366,12 @@ impl Entries {
         for (scope, view) in self.views.iter_mut() {
             let interval = || COORDINATES_INTERVAL + COORDINATES_INTERVAL_PER_ROW * view.size() as u32;
             if matches!(view.watch, Watch::Open(_))
-                && !view.needs_whole
+                && !view.needs_full_update
                 && now.since(view.used) < COORDINATES_IDLE
                 && view.is_sorted(scope, self.sorts_by_distance)
-                && view.located.is_none_or(|located| now.since(located) >= interval())
+                && view.coordinates_sent.is_none_or(|coordinates_sent| now.since(coordinates_sent) >= interval())
             {
-                view.needs_whole = true;
+                view.needs_full_update = true;
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
@@ -426,7 +426,7 @@ impl Entries {
         if view.confirmed.age(now) < STALE {
             view.subscription = Subscription::Live;
         }
-        let known = view.version().filter(|_| !view.needs_whole).map(|version| (version, view.last_change));
+        let known = view.version().filter(|_| !view.needs_full_update).map(|version| (version, view.last_change));
         Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }
 }

@@ -67,7 +67,7 @@ pub(crate) struct RemoteFetch {
 pub(crate) struct RemoteFetches {
     running: HashMap<RemoteKey, (Arc<RemoteFetch>, Signal)>,
     new: Vec<Arc<RemoteFetch>>,
-    more: Signal,
+    new_signal: Signal,
     /// The datacenters that no server knew, and when they were requested.
     unknown: HashMap<String, Instant>,
 }
@@ -93,14 +93,14 @@ impl RemoteFetches {
             let fetch = Arc::new(RemoteFetch { key: key.clone(), max_age, requested: now, result: OnceLock::new() });
             self.new.push(Arc::clone(&fetch));
             self.running.insert(key.clone(), (fetch, Signal::default()));
-            self.more = Signal::default();
+            self.new_signal = Signal::default();
         }
         self.running.get_mut(key).map(|(fetch, end)| (Arc::clone(fetch), end.listener()))
     }
 
     /// The fetches to start, and a listener for further ones.
     pub(crate) fn take_new(&mut self) -> (Vec<Arc<RemoteFetch>>, Listener) {
-        (std::mem::take(&mut self.new), self.more.listener())
+        (std::mem::take(&mut self.new), self.new_signal.listener())
     }
 
     pub(crate) fn end(&mut self, fetch: &RemoteFetch, result: Result<RemoteRows, WanError>) {
@@ -140,7 +140,8 @@ impl Entries {
     /// Caches the response to a request. `None` removes the view.
     pub(crate) fn admit_remote(&mut self, key: RemoteKey, rows: Option<RemoteRows>, requested: Instant) {
         let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
-        self.changed |= self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved);
+        self.has_unsaved_changes |=
+            self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved);
         let view = rows.map(|rows| RemoteView {
             rows,
             requested: Confirmation::new(requested, Duration::ZERO),

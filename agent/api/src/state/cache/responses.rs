@@ -73,7 +73,7 @@ pub(crate) struct CachedResponse {
     received: Instant,
     used: Instant,
     /// Whether a read has asked to keep it current before.
-    was_wanted: bool,
+    was_requested: bool,
     key_bytes: usize,
 }
 
@@ -94,7 +94,7 @@ impl CachedResponse {
             surely_confirmed: Confirmation::new(*evaluated.start(), age),
             received: now,
             used: now,
-            was_wanted: false,
+            was_requested: false,
             key_bytes: 0,
         })
     }
@@ -155,8 +155,9 @@ impl Entries {
         };
         let old = self.responses.get(key);
         if old.is_none_or(|old| response.replaces(old)) {
-            let CachedResponse { used, was_wanted, .. } = *old.unwrap_or(&response);
-            self.responses.insert(key.clone(), CachedResponse { used, was_wanted, key_bytes: key.bytes(), ..response });
+            let CachedResponse { used, was_requested, .. } = *old.unwrap_or(&response);
+            self.responses
+                .insert(key.clone(), CachedResponse { used, was_requested, key_bytes: key.bytes(), ..response });
             self.enforce_budget();
         }
     }
@@ -182,7 +183,7 @@ impl Entries {
         let Refreshes { states, new, signal } = &mut self.refreshes;
         // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
         // name: any name has a discovery chain, so random ones are not always missing.
-        let limit = match (std::mem::replace(&mut response.was_wanted, true), response.is_missing()) {
+        let limit = match (std::mem::replace(&mut response.was_requested, true), response.is_missing()) {
             (true, false) => REFRESHES_MAX,
             (true, true) => REFRESHES_MAX / 2,
             (false, _) => REFRESHES_MAX / 4,

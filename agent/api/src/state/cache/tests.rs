@@ -34,13 +34,13 @@ fn catalog(nodes: &[&str]) -> Store {
 }
 
 /// Has a server tell what there is to follow, and returns whether anything had changed.
-fn tell(parts: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
-    let told = parts.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
+fn tell(entries: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
+    let told = entries.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
         let part = catalog.part(&scope);
         let (print, since) = known.unwrap_or_default();
         let fingerprint = part.fingerprint().expect("a part");
         if fingerprint != print {
-            parts.take(&scope, part.changes(since), (known.is_none(), fingerprint), now);
+            entries.take(&scope, part.changes(since), (known.is_none(), fingerprint), now);
         }
         fingerprint != print
     });
@@ -49,89 +49,92 @@ fn tell(parts: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
 
 #[test]
 fn a_part_follows_what_comes_and_what_goes() {
-    let mut parts = Entries::default();
+    let mut entries = Entries::default();
     let mut catalog = catalog(&["a", "b"]);
-    let nodes = |parts: &mut Entries, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
-    parts.follow_another();
-    parts.heard(at(10));
-    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
-    assert_eq!(nodes(&mut parts, 10), None, "no server was told of it yet");
-    assert_eq!(tell(&mut parts, &catalog, at(10)), [false]);
-    assert_eq!(nodes(&mut parts, 11), Some(2));
-    parts.follow_another();
+    let nodes = |entries: &mut Entries, s| entries.get(&scope("web"), at(s)).map(|cached| cached.store.nodes().count());
+    entries.follow_another();
+    entries.heard(at(10));
+    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    assert_eq!(nodes(&mut entries, 10), None, "no server was told of it yet");
+    assert_eq!(tell(&mut entries, &catalog, at(10)), [false]);
+    assert_eq!(nodes(&mut entries, 11), Some(2));
+    entries.follow_another();
     register(&mut catalog, "c");
-    assert_eq!(tell(&mut parts, &catalog, at(12)), [true]);
-    assert_eq!(nodes(&mut parts, 12), Some(3));
+    assert_eq!(tell(&mut entries, &catalog, at(12)), [true]);
+    assert_eq!(nodes(&mut entries, 12), Some(3));
     apply(&mut catalog, Command::Deregister(Deregister::Node("a".into())));
-    assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
-    assert_eq!(nodes(&mut parts, 13), Some(3), "as before, until all of it is there");
-    assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
-    assert_eq!(nodes(&mut parts, 13), Some(2));
-    assert_eq!(parts.get(&scope("web"), at(70)).map(|held| held.age), Some(Duration::from_secs(60)));
-    parts.follow_another();
-    assert!(tell(&mut parts, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
-    assert_eq!(nodes(&mut parts, 5000), None, "it was not asked for, and follows no longer");
+    assert_eq!(tell(&mut entries, &catalog, at(13)), [true]);
+    assert_eq!(nodes(&mut entries, 13), Some(3), "as before, until all of it is there");
+    assert_eq!(tell(&mut entries, &catalog, at(13)), [true]);
+    assert_eq!(nodes(&mut entries, 13), Some(2));
+    assert_eq!(entries.get(&scope("web"), at(70)).map(|cached| cached.age), Some(Duration::from_secs(60)));
+    entries.follow_another();
+    assert!(tell(&mut entries, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
+    assert_eq!(nodes(&mut entries, 5000), None, "it was not asked for, and follows no longer");
 }
 
 #[test]
 fn a_server_that_is_behind_takes_nothing_back() {
-    let mut parts = Entries::default();
+    let mut entries = Entries::default();
     let mut catalog = catalog(&["a"]);
     let old = Arc::new(catalog.part(&scope("web")));
-    parts.follow_another();
-    parts.keep(scope("web"), Arc::clone(&old), at(10));
-    tell(&mut parts, &catalog, at(10));
+    entries.follow_another();
+    entries.keep(scope("web"), Arc::clone(&old), at(10));
+    tell(&mut entries, &catalog, at(10));
     register(&mut catalog, "b");
-    parts.follow_another();
-    tell(&mut parts, &catalog, at(11));
-    parts.keep(scope("web"), old, at(12));
-    assert_eq!(parts.get(&scope("web"), at(12)).map(|held| held.store.nodes().count()), Some(2));
+    entries.follow_another();
+    tell(&mut entries, &catalog, at(11));
+    entries.keep(scope("web"), old, at(12));
+    assert_eq!(entries.get(&scope("web"), at(12)).map(|cached| cached.store.nodes().count()), Some(2));
 }
 
 #[test]
 fn what_the_agent_has_written_is_not_read_from_older_parts() {
-    let mut parts = Entries::default();
+    let mut entries = Entries::default();
     let catalog = catalog(&["a"]);
-    parts.follow_another();
-    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
-    tell(&mut parts, &catalog, at(10));
-    parts.wrote(at(11));
-    let mut holds = |ms: u64| parts.get(&scope("web"), Instant(ms * 1_000_000)).is_some();
+    entries.follow_another();
+    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    tell(&mut entries, &catalog, at(10));
+    entries.wrote(at(11));
+    let mut holds = |ms: u64| entries.get(&scope("web"), Instant(ms * 1_000_000)).is_some();
     assert_eq!([holds(11_000), holds(12_000), holds(12_001)], [false, false, true]);
 }
 
 #[test]
 fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
     let part = Arc::new(catalog(&["a"]).part(&scope("web")));
-    let mut parts = Entries::default();
+    let mut entries = Entries::default();
     for name in 0..BUDGET.entries {
-        parts.keep(scope(name), Arc::clone(&part), at(name as u64));
+        entries.keep(scope(name), Arc::clone(&part), at(name as u64));
     }
-    assert!(parts.last(&scope(0), at(5000)).is_some());
-    parts.keep(scope("new"), Arc::clone(&part), at(5001));
-    parts.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
-    let mut held = |name: &str| parts.last(&scope(name), at(6000)).is_some();
-    assert_eq!([held("0"), held("1"), held("200"), held("new"), held("unknown")], [true, false, true, true, false]);
-    assert_eq!(parts.wanted, BUDGET.entries / 32 * 31);
+    assert!(entries.last(&scope(0), at(5000)).is_some());
+    entries.keep(scope("new"), Arc::clone(&part), at(5001));
+    entries.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
+    let mut cached = |name: &str| entries.last(&scope(name), at(6000)).is_some();
+    assert_eq!(
+        [cached("0"), cached("1"), cached("200"), cached("new"), cached("unknown")],
+        [true, false, true, true, false]
+    );
+    assert_eq!(entries.subscribed_views, BUDGET.entries / 32 * 31);
 }
 
 #[test]
 fn parts_outlive_the_agent_for_the_same_token() {
-    let mut parts = Entries::default();
+    let mut entries = Entries::default();
     let catalog = catalog(&["a"]);
-    parts.heed("secret");
-    parts.heard(at(100));
-    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
-    parts.follow_another();
-    parts.to_follow(at(100));
-    let saved = parts.to_save(at(103), 1_000_000).expect("it is new").encode();
-    assert!(parts.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
+    entries.heed("secret");
+    entries.heard(at(100));
+    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
+    entries.follow_another();
+    entries.to_follow(at(100));
+    let saved = entries.to_save(at(103), 1_000_000).expect("it is new").encode();
+    assert!(entries.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
     for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
-        let mut parts = Entries::default();
-        parts.heed(token);
-        parts.restore(&saved, at(5), 1_010_000).expect("sound");
-        assert!(parts.get(&scope("web"), at(5)).is_none(), "servers are asked first");
-        assert_eq!(parts.last(&scope("web"), at(5)).map(|held| held.age), found, "{token}");
+        let mut entries = Entries::default();
+        entries.heed(token);
+        entries.restore(&saved, at(5), 1_010_000).expect("sound");
+        assert!(entries.get(&scope("web"), at(5)).is_none(), "servers are asked first");
+        assert_eq!(entries.last(&scope("web"), at(5)).map(|cached| cached.age), found, "{token}");
     }
     for byte in 0..saved.len() {
         let mut damaged = saved.clone();
@@ -173,8 +176,8 @@ impl Server {
 }
 
 /// The number of instances, and the age in seconds.
-fn summary(held: Option<CachedRows>) -> Option<(usize, u64)> {
-    held.map(|held| (held.store.sizes().instances, held.age.as_secs()))
+fn summary(cached: Option<CachedRows>) -> Option<(usize, u64)> {
+    cached.map(|cached| (cached.store.sizes().instances, cached.age.as_secs()))
 }
 
 /// A cache that has fetched `web` at second 10, and watches it.

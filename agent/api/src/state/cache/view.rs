@@ -46,11 +46,11 @@ pub(super) struct CachedView {
     pub(super) subscription: Subscription,
     pub(super) watch: Watch,
     /// Whether the next watch must request all rows, because changes alone cannot bring the view up to date.
-    pub(super) needs_whole: bool,
+    pub(super) needs_full_update: bool,
     /// Whether it has ever had a row.
     pub(super) has_existed: bool,
     /// When all coordinates were last sent, if the view is sorted by distance.
-    pub(super) located: Option<Instant>,
+    pub(super) coordinates_sent: Option<Instant>,
 }
 
 impl CachedView {
@@ -69,10 +69,10 @@ impl CachedView {
         }
     }
 
-    pub(super) fn held(&self, now: Instant) -> Option<CachedRows> {
+    pub(super) fn cached_rows(&self, now: Instant) -> Option<CachedRows> {
         let (store, version) = self.rows.clone()?;
         // The version of the rows does not cover coordinates, which change the order of answers.
-        let version = version ^ self.located.unwrap_or_default().0;
+        let version = version ^ self.coordinates_sent.unwrap_or_default().0;
         Some(CachedRows { store, age: self.confirmed.age(now), version })
     }
 
@@ -100,7 +100,7 @@ impl CachedView {
 
     /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
     pub(super) fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
-        let Some((rows, how)) = rows else {
+        let Some((rows, replacement)) = rows else {
             self.rows = None;
             self.watch = Watch::Refused;
             self.deactivate();
@@ -112,7 +112,7 @@ impl CachedView {
             (store.digest() == fingerprint || store.fingerprint() == Some(fingerprint))
                 .then(|| (store.last_change(), store, fingerprint))
         };
-        let replaced = match (how, base) {
+        let replaced = match (replacement, base) {
             (Replacement::Whole { fingerprint }, _) | (Replacement::Additions { fingerprint }, None) => {
                 verified(rows, fingerprint)
             }
@@ -125,7 +125,7 @@ impl CachedView {
                 (self.last_change.max(rows.last_change()), store, version)
             }),
         };
-        self.needs_whole = replaced.is_none();
+        self.needs_full_update = replaced.is_none();
         let Some((last_change, store, version)) = replaced else { return false };
         if self.version() != Some(version) {
             // An open watch compares with the previous rows, and would miss a change back to them.

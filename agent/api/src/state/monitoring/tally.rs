@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const MONITORS_PER_TARGET: usize = 3;
 /// How long after the first report nothing is assigned, so that the first monitor does not get all targets.
-const GATHERING: Duration = Duration::from_millis(1500);
+const ASSIGNMENT_DELAY: Duration = Duration::from_millis(1500);
 const VERDICTS_MAX: usize = 256;
 /// A response takes no further assignment above this size, in bytes.
 const ASSIGNMENTS_SIZE: usize = 256 << 10;
@@ -24,7 +24,7 @@ const ASSIGNMENTS_SIZE: usize = 256 << 10;
 #[derive(Debug, Default)]
 struct Monitor {
     zone: String,
-    may: May,
+    permissions: May,
     first_heard: Instant,
     last_heard: Instant,
     /// Whether it knew of others when it was first heard.
@@ -67,16 +67,16 @@ impl Tally {
         self.monitors.values().any(|monitor| !monitor.targets.is_empty())
     }
 
-    pub(crate) fn receive(&mut self, node: &Arc<str>, may: &May, report: Report, now: Instant) -> Response {
+    pub(crate) fn receive(&mut self, node: &Arc<str>, permissions: &May, report: Report, now: Instant) -> Response {
         let has_peers = self.monitors.len() > 1 || self.awaits_monitors(now);
         let monitor = self.monitors.entry(Arc::clone(node)).or_insert_with(|| {
             self.signal = Signal::default();
             Monitor { first_heard: now, had_peers: report.has_peers, ..Monitor::default() }
         });
         let zone = &report.zone[..report.zone.floor_char_boundary(TEXT_MAX)];
-        monitor.is_assigned &= monitor.zone == zone && monitor.may == *may;
+        monitor.is_assigned &= monitor.zone == zone && monitor.permissions == *permissions;
         monitor.zone = zone.to_owned();
-        monitor.may = may.clone();
+        monitor.permissions = permissions.clone();
         monitor.last_heard = now;
         if !monitor.is_assigned {
             return Response::NotReady;
@@ -105,7 +105,7 @@ impl Tally {
         Response::Accepted(Acceptance {
             session: monitor.first_heard.0 ^ self.epoch,
             has_peers,
-            is_denied: !self.polls.is_empty() && !self.polls.values().any(|poll| poll.target.permits(may)),
+            is_denied: !self.polls.is_empty() && !self.polls.values().any(|poll| poll.target.permits(permissions)),
             targets: (digest(&monitor.targets) != report.digest).then(|| monitor.targets.iter().copied().collect()),
             assignments: assignments.collect(),
         })
@@ -157,7 +157,9 @@ impl Tally {
 
     /// Assigns the targets, and returns the next verdicts that the catalog lacks.
     pub(crate) fn decide(&mut self, store: &Store, now: Instant) -> Vec<Verdict> {
-        if self.has_monitors() && self.monitors.values().all(|monitor| now.since(monitor.first_heard) < GATHERING) {
+        if self.has_monitors()
+            && self.monitors.values().all(|monitor| now.since(monitor.first_heard) < ASSIGNMENT_DELAY)
+        {
             return Vec::new();
         }
         let has_changed = self.monitors.values().any(|monitor| !monitor.is_assigned);
@@ -252,7 +254,7 @@ fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     let mut ranked: Vec<_> = monitors.iter_mut().collect();
     ranked.retain_mut(|(node, monitor)| {
         monitor.targets.remove(&id);
-        **node != own_node && poll.target.permits(&monitor.may)
+        **node != own_node && poll.target.permits(&monitor.permissions)
     });
     ranked.sort_by_cached_key(|(node, _)| hash(seed, node));
     let mut old = std::mem::take(&mut poll.ballots);

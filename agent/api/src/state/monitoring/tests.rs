@@ -68,8 +68,8 @@ impl Cluster {
                     worker.finish(start.run, outcome, self.now);
                 }
                 let report = Report { zone: (at / 2).to_string(), ..worker.report(self.now) };
-                let may = if kind == 'd' { May::nothing() } else { May::default() };
-                match self.tally.receive(&format!("m{at}").into(), &may, report, self.now) {
+                let permissions = if kind == 'd' { May::nothing() } else { May::default() };
+                match self.tally.receive(&format!("m{at}").into(), &permissions, report, self.now) {
                     Response::Accepted(response) => worker.accept(response, &MonitorConfig::default(), self.now),
                     _ => worker.resend(),
                 }

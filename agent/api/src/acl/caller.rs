@@ -42,7 +42,7 @@ impl PartialEq for May {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (None, None) => true,
-            (Some((a, print)), Some((b, other))) => Arc::ptr_eq(a, b) || print == other && a == b,
+            (Some((a, hash)), Some((b, other))) => Arc::ptr_eq(a, b) || hash == other && a == b,
             _ => false,
         }
     }
@@ -52,7 +52,7 @@ impl Eq for May {}
 
 impl Hash for May {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.0.as_ref().map(|(_, print)| print).hash(state);
+        self.0.as_ref().map(|(_, hash)| hash).hash(state);
     }
 }
 

@@ -65,7 +65,7 @@ impl Caller {
     /// Records the caller's greeting, if this server accepts it. The first one stays.
     pub fn greet(&self, ours: &Hello, theirs: Hello) -> Result<(), PortError> {
         ours.admit(&theirs)?;
-        self.speaks_for(&theirs.name)?;
+        self.require_node(&theirs.name)?;
         let _ = self.hello.set(theirs);
         Ok(())
     }
@@ -106,7 +106,7 @@ impl Caller {
     }
 
     /// Fails if the certificate is for a different node.
-    pub(super) fn speaks_for(&self, node: &str) -> Result<(), PortError> {
+    pub(super) fn require_node(&self, node: &str) -> Result<(), PortError> {
         match self.certified_node() {
             Some(certified) if folded(certified) != folded(node) => Err(PortError::OtherNode(certified.to_owned())),
             _ => Ok(()),
@@ -178,6 +178,6 @@ impl Caller {
             return true;
         }
         let node_token = lock(&self.node_token).clone();
-        authorize::may_register(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
+        authorize::authorize_node_write(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
     }
 }

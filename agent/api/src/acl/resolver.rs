@@ -1,7 +1,7 @@
 //! Resolves a secret to a caller: from the catalog's tokens, from cached responses of servers, or as the agent's
 //! recovery token.
 
-use super::speaker::{ANYONE, May, Speaker, Stranger, Who};
+use super::caller::{ANYONE, May, Speaker, Stranger, Who};
 use lictor_base::time::{Instant, median};
 use lictor_catalog::Index;
 use lictor_catalog::acl::{Level, Resource, Rights, Rule};
@@ -16,7 +16,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum number of cached tokens. When it is reached, a client agent evicts the older half, and a server all.
-const KNOWN_MAX: usize = 16_384;
+const CACHED_MAX: usize = 16_384;
 /// Maximum length of a secret in bytes. A longer one is unknown, without asking anyone.
 const SECRET_MAX: usize = 1024;
 
@@ -38,19 +38,19 @@ pub struct Identified {
 
 /// The cache of resolved tokens.
 #[derive(Debug, Default)]
-struct Known {
+struct TokenCache {
     /// On a server: the ACL tables from which the entries were resolved.
     tables: Acl,
     /// On a client agent: when each token was last confirmed not to exist, by digest. A response from an older state
     /// must not bring it back.
-    gone: HashMap<[u8; 32], Instant>,
-    /// The same for all tokens at once: the time of a restore, or the latest time that was evicted from `gone`.
+    deleted: HashMap<[u8; 32], Instant>,
+    /// The same for all tokens at once: the time of a restore, or the latest time that was evicted from `deleted`.
     revoked: Instant,
     /// By secret; on a client agent with the time at which a leader last confirmed each.
-    speakers: HashMap<String, (Arc<Speaker>, Instant)>,
+    callers: HashMap<String, (Arc<Speaker>, Instant)>,
 }
 
-impl Known {
+impl TokenCache {
     fn insert(
         &mut self,
         secret: &str,
@@ -58,23 +58,23 @@ impl Known {
         confirmed: Instant,
     ) -> Result<Arc<Speaker>, Stranger> {
         match response {
-            Ok(identified) => {
-                if self.speakers.len() >= KNOWN_MAX {
+            Ok(token) => {
+                if self.callers.len() >= CACHED_MAX {
                     // Keep the recently confirmed half: tokens in use are needed during an outage.
-                    let middle = median(self.speakers.values().map(|(_, at)| *at));
-                    self.speakers.retain(|_, (_, at)| *at > middle);
+                    let middle = median(self.callers.values().map(|(_, at)| *at));
+                    self.callers.retain(|_, (_, at)| *at > middle);
                 }
-                let speaker = Arc::new(Speaker::from(identified));
-                self.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), confirmed));
-                Ok(speaker)
+                let caller = Arc::new(Speaker::from(token));
+                self.callers.insert(secret.to_owned(), (Arc::clone(&caller), confirmed));
+                Ok(caller)
             }
-            Err(stranger) => {
-                if self.gone.len() >= KNOWN_MAX {
-                    self.revoked = self.gone.drain().map(|(_, at)| at).fold(self.revoked, Instant::max);
+            Err(error) => {
+                if self.deleted.len() >= CACHED_MAX {
+                    self.revoked = self.deleted.drain().map(|(_, at)| at).fold(self.revoked, Instant::max);
                 }
-                self.gone.insert(digest(secret), confirmed);
-                self.speakers.remove(secret);
-                Err(stranger)
+                self.deleted.insert(digest(secret), confirmed);
+                self.callers.remove(secret);
+                Err(error)
             }
         }
     }
@@ -90,7 +90,7 @@ pub struct Speakers {
     tokens: RwLock<AgentTokens>,
     /// The agent's tokens as last configured, without changes made through the API.
     configured: RwLock<AgentTokens>,
-    known: RwLock<Known>,
+    cache: RwLock<TokenCache>,
 }
 
 fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
@@ -110,7 +110,7 @@ impl Speakers {
             datacenter: datacenter.to_owned(),
             node: node.clone(),
             anyone: Arc::new(ANYONE.clone()),
-            known: RwLock::default(),
+            cache: RwLock::default(),
         }
     }
 
@@ -195,28 +195,28 @@ impl Speakers {
         }
         let rules = [Rule::exact(Resource::Agent, &self.node, Level::Write), Rule::every(Resource::Node, Level::Read)];
         let who = Who::Recovery(self.node.clone());
-        let may = May::from(Rights::new(false, &rules));
-        Ok(Some(Arc::new(Speaker { who, may, expires_ms: None, by_roles: false })))
+        let permissions = May::from(Rights::new(false, &rules));
+        Ok(Some(Arc::new(Speaker { who, may: permissions, expires_ms: None, by_roles: false })))
     }
 
     /// Resolves a secret from a server's ACL tables, through the cache.
     pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Speaker>, Stranger> {
-        let lives = |speaker: &Speaker| speaker.expires_ms.is_none_or(|end| now_ms < end);
+        let is_valid = |caller: &Speaker| caller.expires_ms.is_none_or(|end| now_ms < end);
         {
-            let known = read(&self.known);
-            if known.tables.shares_grants_with(acl)
-                && let Some((speaker, _)) = known.speakers.get(secret)
+            let cache = read(&self.cache);
+            if cache.tables.shares_grants_with(acl)
+                && let Some((caller, _)) = cache.callers.get(secret)
             {
-                return if lives(speaker) { Ok(Arc::clone(speaker)) } else { Err(Stranger::Unknown) };
+                return if is_valid(caller) { Ok(Arc::clone(caller)) } else { Err(Stranger::Unknown) };
             }
         }
-        let speaker = Arc::new(Speaker::from(self.look_up(acl, secret, now_ms)?));
-        let mut known = write(&self.known);
-        if !known.tables.shares_grants_with(acl) || known.speakers.len() >= KNOWN_MAX {
-            *known = Known { tables: acl.clone(), ..Known::default() };
+        let caller = Arc::new(Speaker::from(self.look_up(acl, secret, now_ms)?));
+        let mut cache = write(&self.cache);
+        if !cache.tables.shares_grants_with(acl) || cache.callers.len() >= CACHED_MAX {
+            *cache = TokenCache { tables: acl.clone(), ..TokenCache::default() };
         }
-        known.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), Instant(0)));
-        Ok(speaker)
+        cache.callers.insert(secret.to_owned(), (Arc::clone(&caller), Instant(0)));
+        Ok(caller)
     }
 
     /// Resolves a secret from the ACL tables without the cache, in the form that is sent to client agents.
@@ -242,16 +242,16 @@ impl Speakers {
 
     /// The cached caller for a secret, and whether it is still fresh enough to use without a server.
     pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Speaker>, bool)> {
-        let (speaker, at) = read(&self.known).speakers.get(secret).cloned()?;
+        let (caller, at) = read(&self.cache).callers.get(secret).cloned()?;
         let AclConfig { ttl, role_ttl, .. } = self.config;
-        let ttl = if speaker.by_roles { ttl.min(role_ttl) } else { ttl };
-        let fresh = now.since(at) < ttl && speaker.expires_ms.is_none_or(|end| now_ms < end);
-        Some((speaker, fresh))
+        let ttl = if caller.by_roles { ttl.min(role_ttl) } else { ttl };
+        let fresh = now.since(at) < ttl && caller.expires_ms.is_none_or(|end| now_ms < end);
+        Some((caller, fresh))
     }
 
     /// When a leader last confirmed a token.
     pub(crate) fn confirmed(&self, secret: &str) -> Option<Instant> {
-        read(&self.known).speakers.get(secret).map(|(_, at)| *at)
+        read(&self.cache).callers.get(secret).map(|(_, at)| *at)
     }
 
     /// Caches a server's response about a token. An unknown token is looked up again with each request.
@@ -261,10 +261,10 @@ impl Speakers {
     pub fn learn(
         &self,
         secret: &str,
-        told: Result<Identified, Stranger>,
+        response: Result<Identified, Stranger>,
         now: Instant,
     ) -> Result<Arc<Speaker>, Stranger> {
-        write(&self.known).insert(secret, told, now)
+        write(&self.cache).insert(secret, response, now)
     }
 
     /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
@@ -277,34 +277,34 @@ impl Speakers {
         age: Duration,
         now_ms: u64,
     ) -> Option<Result<Arc<Speaker>, Stranger>> {
-        let mut known = write(&self.known);
+        let mut cache = write(&self.cache);
         let confirmed = requested - age;
-        let cached = known.speakers.get(secret).cloned();
-        let gone = known.gone.get(&digest(secret)).map_or(known.revoked, |at| known.revoked.max(*at));
-        let is_newest = confirmed >= cached.as_ref().map_or(gone, |(_, at)| *at);
-        let speaker = match cached {
-            _ if is_newest => known.insert(secret, response, confirmed),
+        let cached = cache.callers.get(secret).cloned();
+        let deleted = cache.deleted.get(&digest(secret)).map_or(cache.revoked, |at| cache.revoked.max(*at));
+        let is_newest = confirmed >= cached.as_ref().map_or(deleted, |(_, at)| *at);
+        let caller = match cached {
+            _ if is_newest => cache.insert(secret, response, confirmed),
             // A later request has overtaken this one. The response is current enough to use, but not to cache.
-            _ if age.is_zero() => response.map(|identified| Arc::new(identified.into())),
-            Some((speaker, _)) if speaker.expires_ms.is_none_or(|end| now_ms < end) => Ok(speaker),
+            _ if age.is_zero() => response.map(|token| Arc::new(token.into())),
+            Some((caller, _)) if caller.expires_ms.is_none_or(|end| now_ms < end) => Ok(caller),
             // It may be a token that is known to be gone.
             _ => Err(Stranger::Unknown),
         };
-        (speaker.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(speaker)
+        (caller.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(caller)
     }
 
     /// Drops the cached tokens that have expired, and returns their secrets.
     pub(crate) fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
-        let speakers = &mut write(&self.known).speakers;
-        speakers
-            .extract_if(|_, (speaker, _)| speaker.expires_ms.is_some_and(|expiry| expiry < now_ms))
+        let callers = &mut write(&self.cache).callers;
+        callers
+            .extract_if(|_, (caller, _)| caller.expires_ms.is_some_and(|expiry| expiry < now_ms))
             .map(|(secret, _)| secret)
             .collect()
     }
 
     /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
     pub(crate) fn invalidate(&self, confirmed: Instant) {
-        *write(&self.known) = Known { revoked: confirmed, ..Known::default() };
+        *write(&self.cache) = TokenCache { revoked: confirmed, ..TokenCache::default() };
     }
 
     /// The caller that `down_policy` assumes while no server is reachable. `last` is the cached caller, if any. An
@@ -312,12 +312,12 @@ impl Speakers {
     pub fn without_servers(&self, secret: &str, last: Option<Arc<Speaker>>, now_ms: u64) -> Arc<Speaker> {
         let by_default = |open| {
             let who = if secret.is_empty() { Who::Anonymous } else { Who::Token(Uuid::nil()) };
-            let may = May::from(Rights::new(open, &[]));
-            Arc::new(Speaker { who, may, expires_ms: None, by_roles: false })
+            let permissions = May::from(Rights::new(open, &[]));
+            Arc::new(Speaker { who, may: permissions, expires_ms: None, by_roles: false })
         };
-        let ended = last.as_ref().is_some_and(|last| last.expires_ms.is_some_and(|end| end <= now_ms));
+        let has_expired = last.as_ref().is_some_and(|last| last.expires_ms.is_some_and(|end| end <= now_ms));
         match self.config.down {
-            _ if ended => by_default(false),
+            _ if has_expired => by_default(false),
             DownPolicy::Allow => self.anyone(),
             DownPolicy::Deny => by_default(false),
             DownPolicy::ExtendCache => last.unwrap_or_else(|| by_default(self.config.open)),
@@ -326,8 +326,8 @@ impl Speakers {
 }
 
 impl From<Identified> for Speaker {
-    fn from(identified: Identified) -> Self {
-        let Identified { accessor, rights, expires_ms, by_roles } = identified;
+    fn from(token: Identified) -> Self {
+        let Identified { accessor, rights, expires_ms, by_roles } = token;
         Self { who: accessor.map_or(Who::Anonymous, Who::Token), may: rights.into(), expires_ms, by_roles }
     }
 }
