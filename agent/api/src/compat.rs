@@ -51,7 +51,7 @@ pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
 }
 
 impl Speakers {
-    /// Whether rows that were shown to this token may be shown again while no server can be asked.
+    /// Whether rows that were shown to this token may be shown again while no server is reachable.
     pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
         let expiry = self.told(secret, Instant(0), now_ms).and_then(|(caller, _)| caller.expires_ms);
         !self.enabled() || self.config().down != DownPolicy::Deny && expiry.is_none_or(|expiry| now_ms < expiry)

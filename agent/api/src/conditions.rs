@@ -1,4 +1,5 @@
-//! The problems that this agent has now. This one list feeds the log, the metric, the catalog, a gossip tag and `/v1/health/troubles`.
+//! The problems that this agent has now. This one list feeds the log, the metric, the catalog, a gossip tag and
+//! `/v1/health/troubles`.
 //!
 //! Each [`Source`] replaces its own findings. A finding becomes active once it has lasted for the delay of its kind.
 
@@ -152,8 +153,8 @@ pub(crate) const fn is_public(kind: ConditionKind) -> bool {
     isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid)
 }
 
-/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once it
-/// is over.
+/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once
+/// it is over.
 pub(crate) const fn isolates(kind: ConditionKind) -> bool {
     use ConditionKind as Kind;
     matches!(
@@ -172,7 +173,8 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
     )
 }
 
-/// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the catalog.
+/// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the
+/// catalog.
 pub(crate) fn tag(active: &[Active]) -> String {
     let blocks = |one: &&Active| {
         let stops_elections = matches!(one.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);

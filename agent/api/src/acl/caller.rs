@@ -10,7 +10,7 @@ use uuid::Uuid;
 /// Permissions that are cheap to clone and compare, so that equal reads with equal permissions can share one response.
 #[derive(Clone, Debug, Default)]
 pub struct May(
-    /// With a hash of the rights; `None`: everything is allowed.
+    /// With a hash of the permissions; `None`: everything is allowed.
     Option<(Arc<Rights>, u64)>,
 );
 

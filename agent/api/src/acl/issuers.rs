@@ -36,8 +36,23 @@ pub(crate) enum LoginError {
 #[derive(Debug)]
 pub struct Issuers {
     transport: Arc<dyn Transport>,
-    key_sets: Table<KeySource, (Arc<KeyCache>, Waiters, Waiters)>,
-    api_servers: Table<Endpoint, (Rate, Waiters)>,
+    key_sets: Table<KeySource, JwtIssuer>,
+    api_servers: Table<Endpoint, ApiServer>,
+}
+
+#[derive(Debug, Default)]
+struct JwtIssuer {
+    cache: Arc<KeyCache>,
+    /// The logins that wait for a running fetch.
+    waiters: Waiters,
+    /// The logins that wait until the next fetch may start.
+    delayed: Waiters,
+}
+
+#[derive(Debug, Default)]
+struct ApiServer {
+    rate: Rate,
+    waiters: Waiters,
 }
 
 impl Issuers {
@@ -49,7 +64,7 @@ impl Issuers {
     pub(crate) async fn load(&self, source: &KeySource) -> Result<(), FetchError> {
         let keys = source.fetch(&*self.transport).await?;
         let now = self.transport.now();
-        self.key_sets.get(source, now).0.store(keys, now);
+        self.key_sets.get(source, now).cache.store(keys, now);
         Ok(())
     }
 
@@ -74,7 +89,7 @@ impl Issuers {
         let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
         let jwt = trust.admit(bearer)?;
         let entry = self.key_sets.get(source, self.transport.now());
-        let (cache, waiters, delayed) = &*entry;
+        let JwtIssuer { cache, waiters, delayed } = &*entry;
         let is_verified = || cache.keys(self.transport.now()).is_some_and(|keys| jwt.is_signed_by(&keys));
         if !(cache.is_fresh(self.transport.now(), trust.cache_duration()) && is_verified()) {
             let mut fetch = cache.refresh(source, &self.transport);
@@ -103,7 +118,7 @@ impl Issuers {
         Jwt::parse(bearer)?;
         let now = self.transport.now();
         let entry = self.api_servers.get(&cluster.endpoint, now);
-        let (rate, waiters) = &*entry;
+        let ApiServer { rate, waiters } = &*entry;
         let _permit = waiters.enter().filter(|_| rate.admits(now)).ok_or(LoginError::Busy)?;
         Ok(cluster.review(&*self.transport, bearer).await?)
     }

@@ -1,9 +1,9 @@
 //! Keys that an issuer publishes at a URL: how they are fetched, and when.
 //!
-//! Only logins cause fetches, and a login needs no token. So one fetch runs at a time, and the next starts no sooner than
-//! [`FETCH_INTERVAL`] after it.
+//! Only logins cause fetches, and a login needs no token. So one fetch runs at a time, and the next starts no sooner
+//! than [`FETCH_INTERVAL`] after it.
 
-use super::keys::{BadKeySet, KeySet};
+use super::keys::{KeySet, KeySetError};
 use super::transport::{Endpoint, Request, RequestError, Transport, fetch, fetch_json};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
@@ -33,7 +33,7 @@ pub(crate) enum FetchError {
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error(transparent)]
-    Keys(#[from] BadKeySet),
+    Keys(#[from] KeySetError),
     #[error("the provider's issuer is {0:?}: OIDCDiscoveryURL must be exactly that")]
     Issuer(String),
     #[error("the provider's configuration has no jwks_uri")]

@@ -203,8 +203,9 @@ impl Trust {
         }
         let seconds = |name| Ok::<_, BadField>(object.integer(name)?.unwrap_or_default() / 1_000_000_000);
         let leeway = |span: i64, default| if span == 0 { default } else { span.max(0) };
-        let cache_duration = match source.as_ref().map(|_| seconds("JWKSCacheDuration")).transpose()? {
-            Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()).min(STALE_MAX),
+        let cache_seconds = if source.is_some() { seconds("JWKSCacheDuration")? } else { 0 };
+        let cache_duration = match cache_seconds {
+            seconds @ 1.. => Duration::from_secs(seconds.unsigned_abs()).min(STALE_MAX),
             _ => CACHE_DURATION,
         };
         Ok(Self {

@@ -27,7 +27,7 @@ pub struct KeySet(Vec<(Option<String>, Key)>);
 
 /// Why a document is not a usable key set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadKeySet {
+pub enum KeySetError {
     #[error("the response is not a JSON Web Key Set")]
     Syntax,
     #[error("the key set has more than {KEYS_MAX} keys")]
@@ -50,17 +50,17 @@ impl KeySet {
     }
 
     /// Reads a JSON Web Key Set. Keys that cannot verify a signature are ignored (RFC 7517 §5).
-    pub fn from_jwks(document: &[u8]) -> Result<Self, BadKeySet> {
-        let document: Value = serde_json::from_slice(document).or(Err(BadKeySet::Syntax))?;
+    pub fn from_jwks(document: &[u8]) -> Result<Self, KeySetError> {
+        let document: Value = serde_json::from_slice(document).or(Err(KeySetError::Syntax))?;
         let keys = match document.get("keys") {
             Some(Value::Array(keys)) => &keys[..],
             // Go encodes an empty set like this.
             Some(Value::Null) => &[],
-            _ => return Err(BadKeySet::Syntax),
+            _ => return Err(KeySetError::Syntax),
         };
         let keys = keys.iter().filter_map(|jwk| Some((jwk["kid"].as_str().map(str::to_owned), Key::from_jwk(jwk)?)));
         let keys: Vec<_> = keys.take(KEYS_MAX + 1).collect();
-        if keys.len() > KEYS_MAX { Err(BadKeySet::TooMany) } else { Ok(Self(keys)) }
+        if keys.len() > KEYS_MAX { Err(KeySetError::TooMany) } else { Ok(Self(keys)) }
     }
 
     pub(super) fn verifies(&self, signed: &Signed<'_>) -> bool {

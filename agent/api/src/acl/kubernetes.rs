@@ -15,7 +15,7 @@ const REASON_MAX: usize = 200;
 
 /// Why a configuration is refused.
 #[derive(Debug, thiserror::Error)]
-pub enum BadKubernetes {
+pub enum KubernetesConfigError {
     #[error("error decoding config: {0}")]
     Field(#[from] BadField),
     #[error("error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: {0}")]
@@ -62,26 +62,26 @@ pub(crate) struct Kubernetes {
 }
 
 impl Kubernetes {
-    pub(super) fn parse(config: &Value) -> Result<Self, BadKubernetes> {
+    pub(super) fn parse(config: &Value) -> Result<Self, KubernetesConfigError> {
         let object = Object::of(config)?;
         let is_known = |name: &str| FIELDS.iter().any(|field| field.eq_ignore_ascii_case(name));
         if let Some((name, _)) = object.iter().find(|(name, _)| !is_known(name)) {
-            return Err(BadKubernetes::Unknown(name.to_owned()));
+            return Err(KubernetesConfigError::Unknown(name.to_owned()));
         }
         let [host, ca, reviewer] = FIELDS.map(|field| match object.string(field)? {
-            text if text.is_empty() => Err(BadKubernetes::Missing(field)),
+            text if text.is_empty() => Err(KubernetesConfigError::Missing(field)),
             text => Ok(text),
         });
         let url = host.map(|host| if host.contains("://") { host } else { format!("https://{host}") })?;
         let endpoint = Endpoint { url, ca: ca? };
         if !endpoint.is_http() {
-            return Err(BadKubernetes::Host);
+            return Err(KubernetesConfigError::Host);
         }
         if !endpoint.has_valid_ca() {
-            return Err(BadKubernetes::Certificate);
+            return Err(KubernetesConfigError::Certificate);
         }
         let reviewer = reviewer?.trim().to_owned();
-        Jwt::parse(&reviewer).map_err(BadKubernetes::Jwt)?;
+        Jwt::parse(&reviewer).map_err(KubernetesConfigError::Jwt)?;
         Ok(Self { endpoint, reviewer: reviewer.into() })
     }
 

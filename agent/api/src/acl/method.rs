@@ -1,7 +1,7 @@
 //! The types of auth methods, and the identities that their logins prove.
 
 use super::jwt::{BadTrust, Claims, Trust};
-use super::kubernetes::{BadKubernetes, Kubernetes, ServiceAccount};
+use super::kubernetes::{Kubernetes, KubernetesConfigError, ServiceAccount};
 use lictor_catalog::model::AuthMethod;
 use serde::Serialize;
 use serde_json::Value;
@@ -16,7 +16,7 @@ pub enum BadMethod {
     #[error(transparent)]
     Jwt(#[from] BadTrust),
     #[error(transparent)]
-    Kubernetes(#[from] BadKubernetes),
+    Kubernetes(#[from] KubernetesConfigError),
 }
 
 /// Checks that lictor can use an auth method of this type and `Config`. Its URLs are not contacted.

@@ -21,7 +21,7 @@ pub use caller::{ANYONE, May, Speaker, Stranger, Who};
 pub use issuers::Issuers;
 pub(crate) use issuers::LoginError;
 pub use jwks::KeySource;
-pub use kubernetes::BadKubernetes;
+pub use kubernetes::KubernetesConfigError;
 pub use method::{BadMethod, check_method};
 pub(crate) use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};

@@ -18,7 +18,7 @@ struct Needs<'a> {
 /// Checks that these permissions allow a change.
 ///
 /// # Errors
-/// The first right that is missing.
+/// The first permission that is missing.
 pub fn permit_change(change: &Change, local: &LocalView, permissions: &dyn Authorizer) -> Decision {
     let needs = Needs { local, permissions };
     match change {
@@ -54,7 +54,7 @@ pub fn permit_change(change: &Change, local: &LocalView, permissions: &dyn Autho
 /// Checks that these permissions allow running a check on demand.
 ///
 /// # Errors
-/// The right that is missing.
+/// The permission that is missing.
 pub fn permit_run(check: &CheckId, local: &LocalView, permissions: &dyn Authorizer) -> Decision {
     Needs { local, permissions }.of_check(check)
 }

@@ -34,7 +34,7 @@ pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 
 /// How long one server may take to resolve a token before the next one is tried.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum number of servers that are asked for one token.
+/// Maximum number of servers that are tried for one token.
 const SERVERS_MAX: usize = 5;
 
 /// Resolves a token from this server's own state.

@@ -131,10 +131,11 @@ pub fn found(options: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
 }
 
-/// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is used.
+/// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is
+/// used.
 ///
 /// # Errors
-/// [`NotSigned`], also when the authority may not sign for these names.
+/// [`NotSigned`], also when the CA may not sign for these names.
 pub fn certify(options: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
     let key = PrivateKey::from_pem(&authority.key).or(Err(NotSigned::Key))?;
     let roots = lictor_pki::certificates(authority.certificate.as_bytes());

@@ -173,7 +173,7 @@ pub(super) fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
 /// Signs a certificate for a service with this public key.
 ///
 /// # Errors
-/// When the authority's private key is invalid.
+/// When the CA's private key is invalid.
 pub fn certify(
     authority: &Authority,
     datacenter: &str,
@@ -213,8 +213,8 @@ pub fn certify_with_names(
     Ok(Certificate { service: service.to_owned(), uri, serial, der, not_before, not_after })
 }
 
-/// Signs a certificate, in DER, for a client agent with this public key. Beside its own machine it is valid for these names
-/// and addresses.
+/// Signs a certificate, in DER, for a client agent with this public key. Beside its own machine it is valid for these
+/// names and addresses.
 ///
 /// # Errors
 /// When a name cannot stand in a certificate.

@@ -69,7 +69,14 @@ pub(crate) enum VaultError {
 pub struct Vault {
     pub(super) environment: Box<dyn CaEnvironment>,
     /// The tokens of the latest logins.
-    logins: Mutex<VecDeque<(VaultServer, Credentials, Secret)>>,
+    logins: Mutex<VecDeque<Login>>,
+}
+
+#[derive(Debug)]
+struct Login {
+    server: VaultServer,
+    credentials: Credentials,
+    token: Secret,
 }
 
 impl Vault {
@@ -77,7 +84,7 @@ impl Vault {
         Self { environment: Box::new(environment), logins: Mutex::default() }
     }
 
-    fn logins(&self) -> MutexGuard<'_, VecDeque<(VaultServer, Credentials, Secret)>> {
+    fn logins(&self) -> MutexGuard<'_, VecDeque<Login>> {
         lock(&self.logins)
     }
 
@@ -92,9 +99,9 @@ impl Vault {
             Credentials::Token(token) => return session(token.clone()).renewed().await,
             Credentials::Login { mount, parameters, files } => (mount, parameters, files),
         };
-        let cached =
-            self.logins().iter().find(|login| (&login.0, &login.1) == (&settings.server, credentials)).cloned();
-        if let Some((.., token)) = cached {
+        let is_same = |login: &&Login| login.server == settings.server && login.credentials == *credentials;
+        let cached = self.logins().iter().find(is_same).map(|login| login.token.clone());
+        if let Some(token) = cached {
             match session(token).renewed().await {
                 Err(VaultError::Status { status: 403, .. }) => {}
                 result => return result,
@@ -108,7 +115,11 @@ impl Vault {
         let response = session(Secret::default()).auth(&format!("{mount}/login"), Some(body)).await?;
         let token =
             Secret::from(response["auth"]["client_token"].as_str().ok_or(VaultError::Response("token"))?.to_owned());
-        self.logins().push_front((settings.server.clone(), credentials.clone(), token.clone()));
+        self.logins().push_front(Login {
+            server: settings.server.clone(),
+            credentials: credentials.clone(),
+            token: token.clone(),
+        });
         self.logins().truncate(LOGINS_MAX);
         session(token).renewed().await
     }

@@ -18,7 +18,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives up.
+/// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives
+/// up.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
 /// How long a server reuses the rows that it has fetched from the leader.
 const LEADER_ROWS_TTL: Duration = Duration::from_millis(250);
@@ -218,7 +219,8 @@ impl ClientCache {
 
 /// On a server that cannot keep up with the log, as with a full disk, DNS is served from the leader's state.
 impl ClientCache {
-    /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's DNS load.
+    /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's
+    /// DNS load.
     #[doc(hidden)]
     pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         self.lock().peek(scope, host.now()).filter(|view| view.age <= max_age.min(LEADER_ROWS_TTL))

@@ -1,7 +1,7 @@
 //! Keeps queries for random names away from the servers.
 //!
-//! Fetches of names that turn out to be missing have a rate limit. Above it, a service is first looked for in the list of
-//! all services, so that real ones still resolve. Other names wait for their turn, or fail.
+//! Fetches of names that turn out to be missing have a rate limit. Above it, a service is first looked for in the list
+//! of all services, so that real ones still resolve. Other names wait for their turn, or fail.
 
 use super::rows::PART_TIMEOUT;
 use crate::call::{Call, Method, Params};

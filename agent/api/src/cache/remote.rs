@@ -190,7 +190,7 @@ async fn request<H: Host>(
     }
 }
 
-/// Has a server of this datacenter fetch a part. Another one may know or reach a datacenter that the first does not.
+/// Has a server of this datacenter fetch the rows. Another one may know or reach a datacenter that the first does not.
 async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
     let body = rpc::encode(&(datacenter, request));
     let servers = federated_servers(host);

@@ -13,9 +13,9 @@ use lictor_local::checks::{Outcome, alias};
 use lictor_local::{Credential, Fetched};
 use std::time::Duration;
 
-/// How long a server may take to send a part before the next one is asked.
+/// How long a server may take to send rows before the next one is tried.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum number of servers asked for one part.
+/// Maximum number of servers tried for one fetch.
 const SERVERS_MAX: usize = 3;
 /// The backoff between the attempts of one fetch. Servers that have just started need a moment.
 const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 800, 1600];

@@ -198,7 +198,7 @@ impl Format {
         }
     }
 
-    /// The content and rows of the hub's answer about [`Self::subject`].
+    /// The content and rows of the hub's result for [`Self::subject`].
     fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
         let (nodes, rows) = match self {
             Self::Rows => (None, &body[..]),
@@ -262,8 +262,8 @@ async fn wait<H: Host>(
     host.wait(&read, host.now() + timeout).await
 }
 
-/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it. `None`:
-/// this server cannot serve it.
+/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
+/// `None`: this server cannot serve it.
 pub async fn changes<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
     let Response { view, content, rows } = next_change(host, watch, token, Format::Rows).await?;
     let update = match content {

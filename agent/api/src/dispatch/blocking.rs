@@ -19,8 +19,8 @@ use std::time::Duration;
 /// request rate of a client that keeps sending an index which this cluster never returned.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Waits until this server has the state that the client has seen. `Ok(false)`: the leader lacks it too, so the index is
-/// from another cluster. `Err` is the result of a query that has moved, or must move.
+/// Waits until this server has the state that the client has seen. `Ok(false)`: the leader lacks it too, so the index
+/// is from another cluster. `Err` is the result of a query that has moved, or must move.
 pub(super) async fn catch_up<H: Host>(
     host: &H,
     request: &RequestContext<'_>,

@@ -24,7 +24,7 @@ pub enum Placement {
     Nowhere(Unserved),
 }
 
-/// Where a plan can be carried out: any server that has caught up answers stale reads; everything else about the
+/// Where a plan can be executed: any server that has caught up serves stale reads; everything else about the
 /// catalog needs the leader.
 pub fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
@@ -42,7 +42,7 @@ pub fn place(plan: &Plan, view: &View) -> Placement {
     }
 }
 
-/// Where a read can be answered.
+/// Where a read can be served.
 pub fn place_read(consistency: Consistency, view: &View) -> Placement {
     match consistency {
         Consistency::Stale if view.caught_up => Placement::Here,
@@ -65,12 +65,13 @@ pub fn place_write(view: &View) -> Placement {
 /// leader's lease could go back to an older state.
 ///
 /// # Errors
-/// [`Unserved::NoLeader`]: ask the new leader.
+/// [`Unserved::NoLeader`]: retry at the new leader.
 pub const fn still_leads(view: &View) -> Result<(), Unserved> {
     if view.leading { Ok(()) } else { Err(Unserved::NoLeader) }
 }
 
-/// Whether this agent's own state is kept current. A server with a full disk asks the others, as a client agent does.
+/// Whether this agent's own state is kept current. A server with a full disk queries the others, as a client agent
+/// does.
 pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
     host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
 }
@@ -94,7 +95,7 @@ pub async fn trusted<H: Host>(
 /// This server's view, once it has applied everything that was committed before this call (Raft's ReadIndex).
 ///
 /// # Errors
-/// [`Unserved`] if no majority answers in time.
+/// [`Unserved`] if no majority responds in time.
 pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
     let index = match host.read_index(deadline).await {
         Answer::ReadAt(index) => index,

@@ -9,9 +9,9 @@ use lictor_base::time::Instant;
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// Maximum duration of a call that does not block.
+/// Maximum duration of a request that does not block.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum time budget that another agent may set for a call.
+/// Maximum time budget that another agent may set for a request.
 const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
 /// Delay up to which a query is forwarded with its original `wait`.
 const DELAY_MAX: Duration = Duration::from_millis(100);
@@ -34,14 +34,14 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl<'a> RequestContext<'a> {
-    /// For a call from a client of this agent.
+    /// For a request from a client of this agent.
     pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
         let secret = host.speakers().secret_for(call.secret());
         let begun = host.now();
         Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, batched: false }
     }
 
-    /// Whether this call may be repeated if its answer is lost.
+    /// Whether this request may be repeated if its response is lost.
     pub(crate) fn operation(&self) -> Operation {
         if self.route.only_reads() { Operation::Read } else { Operation::Write }
     }
@@ -58,7 +58,7 @@ impl<'a> RequestContext<'a> {
     }
 }
 
-/// The deadline of a call with this time budget.
+/// The deadline of a request with this time budget.
 pub fn deadline<H: Host>(host: &H, budget_ms: u64) -> Instant {
     host.now() + Duration::from_millis(budget_ms).min(BUDGET_MAX)
 }

@@ -39,7 +39,7 @@ pub struct RetryState {
     /// The origin keeps trying until then.
     pub hold_until: Instant,
     pub tries: u32,
-    /// An answer was lost: the write may have been applied.
+    /// A response was lost: the write may have been applied.
     lost: bool,
 }
 
@@ -63,7 +63,7 @@ impl RetryState {
         if self.hops > 0 || now >= self.hold_until {
             return if self.lost { Decision::Unknown } else { Decision::GiveUp(reason) };
         }
-        // From 10 ms, doubling up to 160 ms, with jitter so that held calls do not retry all at once.
+        // From 10 ms, doubling up to 160 ms, with jitter so that held requests do not retry all at once.
         let ceiling = Duration::from_millis(5 << self.tries.min(5));
         Decision::Retry(ceiling / 4 + rng.span(ceiling))
     }

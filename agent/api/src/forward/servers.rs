@@ -10,7 +10,7 @@ use lictor_core::view::{LocalView, View};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The living servers of this datacenter, in random order.
+/// The live servers of this datacenter, in random order.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let members = &host.local().members;
     let datacenter = &host.facts().config.datacenter;
@@ -83,7 +83,7 @@ pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     }
 }
 
-/// Forwards a call to these servers, one after the other.
+/// Forwards a request to these servers, one after the other.
 pub(crate) async fn forward_to_any<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
@@ -150,7 +150,7 @@ pub fn other_leadership(old: &View, new: &View) -> bool {
     leadership(old) != leadership(new)
 }
 
-/// Whether the living servers differ between two views.
+/// Whether the live servers differ between two views.
 pub fn other_servers(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
     let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
     !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)

@@ -2,18 +2,18 @@
 
 use lictor_core::unserved::Unserved;
 
-/// The result of one attempt; `T` is its answer.
+/// The result of one attempt; `T` is its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attempt<T> {
     Done(T),
     /// The request certainly had no effect.
     Unserved(Unserved),
-    /// The answer was lost, or did not come in time: a write may have been applied.
+    /// The response was lost, or did not come in time: a write may have been applied.
     Lost,
 }
 
 impl<T> Attempt<T> {
-    /// Converts the answer, if there is one.
+    /// Converts the response, if there is one.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
         match self {
             Self::Done(response) => Attempt::Done(convert(response)),

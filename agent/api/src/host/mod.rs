@@ -64,7 +64,7 @@ pub trait Host: Sync {
 
     fn rng(&self) -> Rng;
 
-    /// How long a call is held while no server can serve it (`rpc_hold_timeout`).
+    /// How long a request is held while no server can serve it (`rpc_hold_timeout`).
     fn hold(&self) -> Duration;
 
     /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
@@ -92,13 +92,14 @@ pub trait Host: Sync {
     /// Evaluates a read; `true` when an equal one was cached for the same state.
     fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool);
 
-    /// Waits until the answer of a blocking read has changed, or until `until`.
+    /// Waits until the response of a blocking read has changed, or until `until`.
     fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
 
     /// Collects data that only the process and its machine have.
     fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
 
-    /// Reads the certificate of a service, which this agent stores with its key. Boxed, as it makes calls of its own.
+    /// Reads the certificate of a service, which this agent stores with its key. Boxed, as it makes requests of its
+    /// own.
     fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>>;
 
     /// Signs a certificate with the cluster's root.

@@ -83,7 +83,7 @@ impl Lane {
 #[derive(Debug)]
 pub(super) struct Evaluator {
     pub(super) datacenter: String,
-    /// Randomly keyed, so that clients cannot craft colliding answers.
+    /// Randomly keyed, so that clients cannot craft colliding results.
     pub(super) hasher: RandomState,
     pub(super) thresholds: Thresholds,
     lists: Retained<Key, EncodedList>,

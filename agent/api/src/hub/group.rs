@@ -11,11 +11,11 @@ pub(super) struct Group {
     pub(super) watches: Vec<Watch>,
     /// Sorted by the index that each member has seen: the first ones wake first.
     pub(super) members: BTreeSet<(Index, WaitId)>,
-    /// Index of the last known change of the answer.
+    /// Index of the last known change of the result.
     pub(super) changed: Option<Index>,
     /// Index of the last evaluation.
     pub(super) evaluated: Index,
-    /// Hash of the last answer, for queries whose index can rise without a visible change.
+    /// Hash of the last result, for queries whose index can rise without a visible change.
     pub(super) content_hash: Option<u64>,
     pub(super) progress: Progress,
     /// Members that get the next result whatever its index.

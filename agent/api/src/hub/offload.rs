@@ -147,7 +147,7 @@ impl Hub {
         })
     }
 
-    /// Takes the result of an evaluation, and answers the members that it is new to.
+    /// Takes the result of an evaluation, and responds to the members that it is new to.
     #[doc(hidden)]
     pub fn evaluated(&mut self, evaluated: Evaluated, responses: &mut Vec<(WaitId, Found)>) {
         let Evaluated { evaluation, outcome } = evaluated;
@@ -172,8 +172,8 @@ impl Hub {
             if !failed {
                 self.remember(&key, &found, content_hash);
             }
-            // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows, and
-            // rows from a cut-off server must not look fresh.
+            // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows,
+            // and rows from a cut-off server must not look fresh.
             let keeps_view = if key.0.index_rises() { found.view.is_outdated(started) } else { next.is_some() };
             let found = if keeps_view { found } else { Found { view: Arc::clone(&self.view), ..found } };
             self.answer(woken, &found, responses);

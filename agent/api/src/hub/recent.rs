@@ -1,4 +1,4 @@
-//! Cached answers to reads of the newest state. Equal queries on an equal store have equal answers, so each is
+//! Cached results to reads of the newest state. Equal queries on an equal store have equal results, so each is
 //! evaluated and encoded once per state.
 
 use super::{Found, Key, find};
@@ -10,18 +10,18 @@ use std::collections::HashMap;
 use std::hash::{Hash as _, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Maximum total size of the cached answers in bytes.
+/// Maximum total size of the cached results in bytes.
 const BYTES_MAX: usize = 8 << 20;
 /// Maximum total size of their queries and filters in bytes.
 const KEY_BYTES_MAX: usize = 8 << 20;
-/// Maximum number of cached answers: their queries take memory even when the answers are empty.
+/// Maximum number of cached results: their queries take memory even when the results are empty.
 const ANSWERS_MAX: usize = 4096;
 
 /// The cached results of reads in the newest state.
 #[derive(Debug, Default)]
 pub struct Recent(Mutex<Cache>);
 
-/// The answers for one state.
+/// The results for one state.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     applied: Index,
@@ -33,7 +33,7 @@ pub(super) struct Cache {
 }
 
 impl Recent {
-    /// Evaluates and encodes a read, unless its answer is cached for this state; `true`: it was.
+    /// Evaluates and encodes a read, unless its result is cached for this state; `true`: it was.
     pub fn find(&self, view: &Arc<View>, local: &LocalView, read: &Read, datacenter: &str) -> (Found, bool) {
         let found = || find(view, local, (&read.subject, &read.encoding, &read.may), datacenter);
         if !is_cacheable(&read.subject) {
@@ -75,14 +75,14 @@ impl Cache {
             .map(|(found, content_hash)| (Found { view: Arc::clone(view), ..found.clone() }, *content_hash))
     }
 
-    /// Drops the answers for any other state.
+    /// Drops the results for any other state.
     pub(super) fn advance(&mut self, view: &View) {
         if (self.applied, self.epoch) != (view.applied, view.epoch) {
             *self = Self { applied: view.applied, epoch: view.epoch, ..Self::default() };
         }
     }
 
-    /// Caches an answer, if it belongs to the current state and there is room.
+    /// Caches a result, if it belongs to the current state and there is room.
     pub(super) fn put(&mut self, key: Key, found: &Found, content_hash: Option<u64>) {
         let bytes = self.bytes + found.encoded.body.len();
         let current = (self.applied, self.epoch) == (found.view.applied, found.view.epoch);

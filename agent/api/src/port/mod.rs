@@ -36,9 +36,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Maximum size of a message that holds neither a call nor a command, in bytes.
+/// Maximum size of a message that holds neither an HTTP request nor a command, in bytes.
 pub const MESSAGE_MAX: usize = 4096;
-/// Maximum size of a forwarded call without its body: the head of an HTTP request, and room for the encoding.
+/// Maximum size of a forwarded request without its body: the head of an HTTP request, and room for the encoding.
 const HEAD_MAX: usize = 128 << 10;
 /// Maximum time to confirm the commit index with a quorum.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
@@ -79,7 +79,7 @@ pub enum Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unary {
     Call,
-    /// A call that is not served if it would block or its result is large.
+    /// A request that is not served if it would block or its result is large.
     BatchedCall,
     Submit {
         token: bool,

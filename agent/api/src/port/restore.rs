@@ -29,7 +29,8 @@ const TOKENS_POLL: Duration = Duration::from_millis(20);
 const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
                             them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
-/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it beforehand.
+/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it
+/// beforehand.
 async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let origin = origin.filter(|origin| origin != own).map(|origin| {
@@ -94,8 +95,8 @@ impl Origin {
     }
 }
 
-/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is the
-/// response to the client.
+/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is
+/// the response to the client.
 pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_deref();

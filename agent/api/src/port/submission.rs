@@ -1,4 +1,5 @@
-//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the steps of a restore.
+//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the
+//! steps of a restore.
 
 use super::{Caller, PortError};
 use crate::authorize::submit_forwarded;

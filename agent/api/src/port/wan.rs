@@ -28,7 +28,7 @@ pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Reque
     })
 }
 
-/// Serves the call of another datacenter.
+/// Serves the request of another datacenter.
 pub(super) async fn serve_call<H: Host>(host: &H, call: Call, budget_ms: u64, shared: bool) -> Answered {
     match dispatch::serve_forwarded(host, Forwarded { call, hops: 0, budget_ms }, false).await {
         Answered::Reply(reply) if shared && reply.status == 200 => {

@@ -1,7 +1,7 @@
 //! Messages that carry the version and age of a server's state, for what client agents cache.
 //!
-//! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age from
-//! then, so a response that was delayed on the way never looks fresher than it is.
+//! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age
+//! from then, so a response that was delayed on the way never looks fresher than it is.
 
 use super::{AskedToFollow, Failed};
 use lictor_catalog::{Index, Scope};

@@ -97,7 +97,7 @@ pub struct SharedUpdate {
 pub enum WanError {
     #[error("No path to datacenter")]
     Unknown,
-    /// The request surely did not arrive.
+    /// The request certainly did not arrive.
     #[error("datacenter {datacenter} is unreachable: {cause}")]
     Unreachable { datacenter: String, cause: String },
     #[error(

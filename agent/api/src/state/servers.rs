@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How long a server that did not respond is asked last, whatever the others report. They may reach it when this agent
+/// How long a server that did not respond is tried last, whatever the others report. They may reach it when this agent
 /// cannot.
 const AVOID_FOR: Duration = Duration::from_secs(10);
 /// How long the leader may leave all requests unanswered before it counts as failed. It is less than an election takes,
@@ -39,7 +39,7 @@ struct State {
 }
 
 impl KnownServers {
-    /// The living servers among `members`, and the others that respond. The datacenter must be the same in each call.
+    /// The live servers among `members`, and the others that respond. The datacenter must be the same in each call.
     pub(crate) fn addresses(&self, members: &Arc<[Member]>, datacenter: &str) -> Vec<SocketAddr> {
         let mut state = self.lock();
         if !Arc::ptr_eq(&state.members, members) {
@@ -96,7 +96,8 @@ impl KnownServers {
         }
     }
 
-    /// Moves the leader to the front, for a request that is sent now. An address that is not among `servers` is never added.
+    /// Moves the leader to the front, for a request that is sent now. An address that is not among `servers` is never
+    /// added.
     pub(crate) fn order(&self, servers: &mut [SocketAddr], now: Instant) {
         let mut state = self.lock();
         let leader = state.leader;

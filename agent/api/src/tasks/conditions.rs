@@ -1,7 +1,8 @@
-//! Looks for problems with this agent's tokens, machine and servers, logs its [`Conditions`], and writes them to the catalog.
+//! Looks for problems with this agent's tokens, machine and servers, logs its [`Conditions`], and writes them to the
+//! catalog.
 //!
-//! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so that
-//! a restore or a restart needs no special case.
+//! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so
+//! that a restore or a restart needs no special case.
 
 use super::{LOG, date};
 use crate::acl::Stranger;
@@ -220,10 +221,15 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
         }
     }
-    if !config.addresses.dns.is_empty()
-        && let Some(caller) = authorize::resolve(host, &view, &resolver.secret_for_dns()).await.transpose()?.ok()
-        && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of))
-    {
+    if config.addresses.dns.is_empty() {
+        return Some(found);
+    }
+    let caller = match authorize::resolve(host, &view, &resolver.secret_for_dns()).await {
+        Ok(Some(caller)) => caller,
+        Ok(None) => return None,
+        Err(_) => return Some(found),
+    };
+    if let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of)) {
         let cause = if dns.is_empty() {
             "acl.tokens.dns is not set".to_owned()
         } else {

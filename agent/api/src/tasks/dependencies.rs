@@ -25,7 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
 /// Interval at which a dependency that is still in use is reported again. The catalog drops it after twice as long.
 const REPEAT: Duration = Duration::from_secs(12 * 3600);
-/// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent repeatedly.
+/// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent
+/// repeatedly.
 const TRACKED_MAX: usize = 2048;
 /// As [`REPEAT`] while the catalog may have dropped some, so that they return once there is room.
 const REPEAT_WHEN_FULL: Duration = Duration::from_secs(30);

@@ -130,7 +130,7 @@ async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life:
     }
 }
 
-/// Passes the gossip addresses of the living servers to `save` when one is new.
+/// Passes the gossip addresses of the live servers to `save` when one is new.
 pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
     let mut saved = Vec::new();
     loop {

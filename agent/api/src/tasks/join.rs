@@ -22,15 +22,16 @@ const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
 const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
 /// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt open.
+/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt
+/// open.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
-/// Up to this many remembered members are all asked at once.
+/// Up to this many remembered members are all tried at once.
 const REMEMBERED_FEW: usize = 8;
-/// How many of a longer list are asked first, and how many if those know too few of the others.
+/// How many of a longer list are tried first, and how many if those know too few of the others.
 const REMEMBERED_SAMPLES: [usize; 2] = [3, 64];
 /// Attempts through remembered members by a server that lacks no voter.
 const REMEMBERED_ATTEMPTS: u32 = 8;
@@ -191,7 +192,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         }
     }
 
-    /// Each member responds with its whole list, so few are asked at first.
+    /// Each member responds with its whole list, so few are tried at first.
     async fn try_remembered(&self) {
         for sample in REMEMBERED_SAMPLES {
             let mut missing = self.missing();
@@ -317,7 +318,8 @@ pub fn peers(members: &[Member], own_id: uuid::Uuid) -> Vec<SocketAddr> {
     peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
 }
 
-/// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another one.
+/// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another
+/// one.
 pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
     let Some(state) = host.state() else { return false };
     let has_changed = state.servers().set_lineage(lineage);

@@ -1,5 +1,5 @@
-//! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no server
-//! can tell. An agent without a critical service sends nothing.
+//! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no
+//! server can tell. An agent without a critical service sends nothing.
 
 use crate::dispatch::monitors;
 use crate::host::{Host, sleep};

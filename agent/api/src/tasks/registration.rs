@@ -1,7 +1,7 @@
 //! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node.
 //!
-//! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes instead: from the
-//! heartbeats of the cache's subscription, or by polling while there are none.
+//! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
+//! instead: from the heartbeats of the cache's subscription, or by polling while there are none.
 
 use super::dependencies::Dependencies;
 use crate::cache::views;
@@ -100,10 +100,9 @@ async fn poll<H: ClusterMember>(
     let probe = async |server: &SocketAddr| {
         Some((*server, request(host, *server).await.filter(|response| position.is_same_cluster(&response.stamp))?))
     };
-    let (servers, responses): (_, Vec<_>) =
-        join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().unzip();
-    set_reachable(servers);
-    responses.into_iter().find(is_current)
+    let responses: Vec<_> = join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().collect();
+    set_reachable(responses.iter().map(|(server, _)| *server).collect());
+    responses.into_iter().map(|(_, registration)| registration).find(is_current)
 }
 
 /// The servers that gossip lists as failed, in random order.

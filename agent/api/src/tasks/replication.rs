@@ -117,7 +117,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
                 if !matches!(error, Error::Outdated) {
                     federation.replication().error = Some((host.unix_ms(), error.to_string()));
                 }
-                // A primary that joins ends the pause.
+                // A primary that joins ends the backoff.
                 host.pause(backoff.delay(&mut host.rng()), leadership).await;
             }
         }
@@ -155,7 +155,8 @@ fn version(store: &Store) -> Option<SharedVersion> {
     store.replication()?.version
 }
 
-/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the copy.
+/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the
+/// copy.
 async fn copy<H: Host>(
     host: &H,
     federation: &Federation,
@@ -235,9 +236,9 @@ fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[Shar
     status.returned.extend(returned.map(|token| (token.accessor, host.now() + RETURNED_TIME)));
 }
 
-/// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or datacenter's data is
-/// checked in the same way, because this may be the last copy. One that was recovered, or restored from its own backup, is
-/// the same primary.
+/// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or
+/// datacenter's data is checked in the same way, because this may be the last copy. One that was recovered, or restored
+/// from its own backup, is the same primary.
 async fn start<H: Host>(
     host: &H,
     federation: &Federation,
@@ -277,8 +278,8 @@ async fn start<H: Host>(
     Ok(())
 }
 
-/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore were
-/// accepted. The first copy has no version until it is complete.
+/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore
+/// were accepted. The first copy has no version until it is complete.
 async fn apply<H: Host>(
     host: &H,
     restore: Option<u64>,

@@ -1,4 +1,5 @@
-//! The leader of a primary asks the other datacenters how far they have copied it, and reports those that miss its changes.
+//! The leader of a primary asks the other datacenters how far they have copied it, and reports those that miss its
+//! changes.
 //!
 //! It reads their HTTP status of replication, which every release with federation has.
 

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Only bounds a pause: a change of the servers ends it.
+/// Only bounds the wait: a change of the servers ends it.
 const IDLE: Duration = Duration::from_secs(3600);
 
 pub async fn probe<H: Host>(host: &H) {

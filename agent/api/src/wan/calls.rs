@@ -1,4 +1,4 @@
-//! Which datacenter a call is for, and forwarding it there.
+//! Which datacenter a request is for, and forwarding it there.
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
 use crate::call::{Call, Method, Params, Reply};
@@ -15,7 +15,7 @@ use lictor_core::wan::is_federated;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A parameter that a call gains for each datacenter that it leaves.
+/// A parameter that a request gains for each datacenter that it leaves.
 const ORIGIN: &str = "x-lictor-origin";
 /// To a named datacenter, and from there to its primary.
 const CROSSINGS_MAX: usize = 2;
@@ -28,7 +28,7 @@ const KEYRING: &str = "/v1/operator/keyring";
 const EVERYWHERE: [&str; 2] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters"];
 /// As in Consul, only the body names the datacenter of these.
 const REGISTRATIONS: [&str; 2] = ["/v1/catalog/register", "/v1/catalog/deregister"];
-/// As in Consul, these writes go to the primary of the agent that is asked, whichever datacenter they name.
+/// As in Consul, these writes go to the primary of the agent that the client called, whichever datacenter they name.
 const MESH: [&str; 2] = ["/v1/config", "/v1/connect/intentions"];
 /// The other writes that are always the primary's. For tokens, the command decides.
 const SHARED: [&str; 3] = ["/v1/connect/ca/configuration", "/v1/acl/policy", "/v1/acl/role"];
@@ -37,7 +37,7 @@ fn is_write_among(route: &Route, prefixes: &[&str]) -> bool {
     !route.only_reads() && route.is_among(prefixes)
 }
 
-/// Where a call goes that this agent does not handle itself.
+/// Where a request goes that this agent does not handle itself.
 pub(crate) enum Destination {
     Datacenter(String),
     Primary,
@@ -78,7 +78,7 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     remote.or_else(|| to_primary.then_some(Destination::Primary))
 }
 
-/// Whether this server takes a call that an agent otherwise serves only for its own clients.
+/// Whether this server takes a request that an agent otherwise serves only for its own clients.
 pub(crate) fn accepts_forwarded<H: Host>(host: &H, route: &Route) -> bool {
     federated(host).is_some() && route.is_among(&[EVENTS, KEYRING])
 }
@@ -91,7 +91,7 @@ pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     servers(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
 }
 
-/// The servers for a client agent's call that names another datacenter, if any know one.
+/// The servers for a client agent's request that names another datacenter, if any know one.
 pub(crate) fn prefer_federated<H: Host>(host: &H, call: &Call) -> Option<Vec<SocketAddr>> {
     options::remote_datacenter(host.facts(), call)?;
     Some(federated_servers(host)).filter(|servers| !servers.is_empty())
@@ -109,7 +109,7 @@ pub(crate) async fn forward<H: Host>(
     }
 }
 
-/// The response to a call whose command only the primary may execute; `None` if it is executed here.
+/// The response to a request whose command only the primary may execute; `None` if it is executed here.
 pub(crate) async fn write_at_primary<H: Host>(
     host: &H,
     request: &RequestContext<'_>,

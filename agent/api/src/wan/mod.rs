@@ -1,8 +1,8 @@
 //! Requests to and from other datacenters.
 //!
-//! Only servers talk across datacenters; a client agent forwards to its own servers as always. The server there handles a
-//! call as if its own client had made it, so it holds the call during an election, and authorizes it by its own rules.
-//! [`Federation`] knows the servers.
+//! Only servers talk across datacenters; a client agent forwards to its own servers as always. The server there handles
+//! a request as if its own client had made it, so it holds the request during an election, and authorizes it by its own
+//! rules. [`Federation`] knows the servers.
 
 mod calls;
 pub(crate) mod rows;
@@ -46,7 +46,8 @@ pub(crate) fn is_unjoined<H: Host>(host: &H) -> bool {
     (federated(host).is_none() && expects_primary(host)) || federation(host).is_some_and(Federation::has_lost_peers)
 }
 
-/// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication starts.
+/// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication
+/// starts.
 pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
     store.replication().is_some() || (expects_primary(host) && !store.has_shared_rows())
 }
@@ -99,7 +100,8 @@ pub async fn unless_silent<H: Host, T>(host: &H, server: SocketAddr, future: imp
     unless(silence, future).await
 }
 
-/// Sends a request to the servers of a datacenter until one responds. `request` makes it for each attempt, with its timeout.
+/// Sends a request to the servers of a datacenter until one responds. `request` makes it for each attempt, with its
+/// timeout.
 async fn send<H: Host>(
     host: &H,
     datacenter: &str,

@@ -1,4 +1,4 @@
-//! Parts of other datacenters' catalogs, and the failover of prepared queries, at a server.
+//! Rows of other datacenters, and the failover of prepared queries, at a server.
 
 use super::{federated, outgoing_token, send};
 use crate::acl::{May, digest};
@@ -45,8 +45,8 @@ pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
     Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows), age })
 }
 
-/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
-/// other datacenters know. Not for calls, whose responses could reveal its secret.
+/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original,
+/// which other datacenters know. Not for HTTP requests, whose responses could reveal its secret.
 fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let view = host.view();
     let shared = host.speakers().tokens().dns;
@@ -60,7 +60,7 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     outgoing_token(host, if is_copy { shared.reveal() } else { secret })
 }
 
-/// A part of any datacenter's catalog.
+/// The rows of a scope in any datacenter.
 pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
     if datacenter == host.facts().config.datacenter {
         return own_part(host, &request).await;
@@ -87,7 +87,8 @@ async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>,
     if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok((view, age)) }
 }
 
-/// A part of this datacenter's catalog. For a prepared query that finds nothing, that of the datacenter it fails over to.
+/// The rows of a scope in this datacenter. For a prepared query that finds nothing, those of the datacenter it fails
+/// over to.
 pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
     let PartRequest { scope, token, max_age } = request;
     let (view, age) = view_within(host, *max_age).await?;
@@ -150,9 +151,9 @@ fn finds_any(store: &Store, execution: &Execution, permissions: &dyn lictor_cata
     query::execute(store, execution, permissions).is_some_and(|found| !found.instances.is_empty())
 }
 
-/// The part of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any, it
-/// is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the error
-/// lists the datacenters that have not responded. It is empty if one has refused the token instead.
+/// The rows of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any,
+/// it is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the
+/// error lists the datacenters that have not responded. It is empty if one has refused the token instead.
 async fn fail_over<H: Host>(
     host: &H,
     execution: &Execution,

@@ -1,7 +1,7 @@
 //! The limits of the client cache, and its rule for eviction.
 //!
-//! Missing names have their own limit, so they evict only each other. Otherwise views and responses share one budget, and
-//! whichever holds more of it loses entries: empty ones first, then the least recently used.
+//! Missing names have their own limit, so they evict only each other. Otherwise views and responses share one budget,
+//! and whichever holds more of it loses entries: empty ones first, then the least recently used.
 
 use super::Entries;
 use super::remote::RemoteKey;

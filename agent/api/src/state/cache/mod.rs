@@ -1,5 +1,5 @@
-//! The client cache, which serves DNS, `?cached` and `?stale`, also while no server is reachable. It holds views (partial
-//! stores) of this and other datacenters for the DNS token, and responses for any token, within one budget.
+//! The client cache, which serves DNS, `?cached` and `?stale`, also while no server is reachable. It holds views
+//! (partial stores) of this and other datacenters for the DNS token, and responses for any token, within one budget.
 //!
 //! Each view has its own index, and its own time of the last confirmation by a leader. All content enters through
 //! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
@@ -252,8 +252,8 @@ impl Entries {
         }
     }
 
-    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost its
-    /// servers stay until new servers respond with theirs.
+    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost
+    /// its servers stay until new servers respond with theirs.
     pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool, history: &ClusterHistory) {
         let cached = self.position.history.map(|cached| Lineage::of(cached.cluster));
         if cached.map_or(has_changed, |cached| cached != lineage && !history.has_lost(cached)) {

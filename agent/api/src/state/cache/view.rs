@@ -10,7 +10,8 @@ use std::sync::Arc;
 /// Whether the cache follows a view, and so when it may be served.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Subscription {
-    /// The view was only fetched. It is not persisted, and stays so that later answers do not go back to an older state.
+    /// The view was only fetched. It is not persisted, and stays so that later answers do not go back to an older
+    /// state.
     #[default]
     None,
     /// The view is persisted, and served while no server is reachable. Nothing updates it, so other reads need a fetch.

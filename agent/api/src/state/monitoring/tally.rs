@@ -244,7 +244,8 @@ impl Tally {
     }
 }
 
-/// Gives a target its first three monitors, from different zones if possible. One that refuses it keeps it, but does not count.
+/// Gives a target its first three monitors, from different zones if possible. One that refuses it keeps it, but does
+/// not count.
 fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     let id = poll.target.id();
     let check = poll.target.check();
