@@ -37,11 +37,11 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
     Ok(())
 }
 
-/// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
-pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
-    match &asked.scope {
+/// The rows that another agent has requested. It may see all rows of its own node, `caller`, whatever its token.
+pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, request: &AskedPart) -> Result<Store, Stranger> {
+    match &request.scope {
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
-        scope => seen(host, view, scope, &asked.token),
+        scope => seen(host, view, scope, &request.token),
     }
 }
 
@@ -51,7 +51,7 @@ pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
 }
 
 impl Speakers {
-    /// Whether rows that were shown to this token may be shown again while no server can be asked.
+    /// Whether rows that were shown to this token may be shown again while no server is reachable.
     pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
         let expiry = self.told(secret, Instant(0), now_ms).and_then(|(caller, _)| caller.expires_ms);
         !self.enabled() || self.config().down != DownPolicy::Deny && expiry.is_none_or(|expiry| now_ms < expiry)

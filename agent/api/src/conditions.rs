@@ -1,4 +1,5 @@
-//! The problems that this agent has now. This one list feeds the log, the metric, the catalog, a gossip tag and `/v1/health/troubles`.
+//! The problems that this agent has now. This one list feeds the log, the metric, the catalog, a gossip tag and
+//! `/v1/health/troubles`.
 //!
 //! Each [`Source`] replaces its own findings. A finding becomes active once it has lasted for the delay of its kind.
 
@@ -71,7 +72,7 @@ impl BackupSchedule {
 /// With a node's name, the key of the lock of `sync kubernetes`. Its value is the sync's problems, as text.
 pub const SYNC_PREFIX: &str = "lictor-sync/";
 
-/// See the module documentation.
+/// The findings of all sources, and the conditions that were last logged.
 #[derive(Debug, Default)]
 pub struct Conditions {
     found: Mutex<BTreeMap<(ConditionKind, Source), (Condition, Instant)>>,
@@ -152,8 +153,8 @@ pub(crate) const fn is_public(kind: ConditionKind) -> bool {
     isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid)
 }
 
-/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once it
-/// is over.
+/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once
+/// it is over.
 pub(crate) const fn isolates(kind: ConditionKind) -> bool {
     use ConditionKind as Kind;
     matches!(
@@ -172,7 +173,8 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
     )
 }
 
-/// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the catalog.
+/// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the
+/// catalog.
 pub(crate) fn tag(active: &[Active]) -> String {
     let blocks = |one: &&Active| {
         let stops_elections = matches!(one.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);
@@ -198,9 +200,10 @@ pub(crate) fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) 
 /// The condition of a cluster without a leader. `failed`: the servers that are missing.
 pub(crate) fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
     let failed: Vec<_> = failed.collect();
-    let detail = match failed.is_empty() {
-        true => "this agent knows no leader, and no failed server".to_owned(),
-        false => format!("nothing can be written; failed servers: {}", failed.join(", ")),
+    let detail = if failed.is_empty() {
+        "this agent knows no leader, and no failed server".to_owned()
+    } else {
+        format!("nothing can be written; failed servers: {}", failed.join(", "))
     };
     Condition::new(ConditionKind::NoLeader, detail)
 }

@@ -1,9 +1,10 @@
-//! Access control on this agent: whose request it is and what that may do ([`Speaker`]), the agent's own tokens, how rules
-//! are written, and how clients that are known elsewhere log in.
+//! Access control on this agent: the caller of a request and its permissions ([`Speaker`]), the agent's own tokens, the
+//! syntax of rules, and logins through auth methods.
 //!
-//! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers decide from their own view. A client
-//! agent decides only what concerns itself, with what a server told it of a token.
+//! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers authorize from their own view. A
+//! client agent authorizes only requests about itself, with tokens that a server has resolved.
 
+mod caller;
 mod issuers;
 mod jwks;
 pub mod jwt;
@@ -12,18 +13,17 @@ mod kubernetes;
 mod method;
 mod needs;
 mod outcome;
+mod resolver;
 pub mod rules;
-mod speaker;
-mod speakers;
 pub mod transport;
 
+pub use caller::{ANYONE, May, Speaker, Stranger, Who};
 pub use issuers::Issuers;
 pub(crate) use issuers::LoginError;
 pub use jwks::KeySource;
-pub use kubernetes::BadKubernetes;
+pub use kubernetes::KubernetesConfigError;
 pub use method::{BadMethod, check_method};
 pub(crate) use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};
 pub use outcome::{draw, refusal, unknown};
-pub use speaker::{ANYONE, May, Speaker, Stranger, Who};
-pub use speakers::{Identified, Speakers, digest};
+pub use resolver::{Identified, Speakers, digest};

@@ -1,7 +1,8 @@
-//! Access control on the way of a call: who makes it, and whether that may have done what the call asks for.
+//! Access control on the request path: identifies the caller, and checks its permissions.
 //!
-//! The server that serves a call decides, by what it knows. One that follows may not have heard yet of a token or rule, so
-//! it asks a quorum before it refuses. Without one it reports its age, so that a client agent can ask another server.
+//! The server that executes a request decides from its own state. A follower may not have applied a new token or rule
+//! yet, so it confirms its state with a quorum before it refuses. Without a quorum it reports the age of its state, so
+//! that a client agent can try another server.
 
 mod execute;
 mod filtered;
@@ -9,7 +10,7 @@ mod submit;
 
 pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
-pub(crate) use submit::step;
+pub(crate) use submit::submit_for_client;
 pub use submit::{By, submit, submit_forwarded};
 
 use crate::acl::{self, May, Speaker, Stranger};
@@ -28,44 +29,49 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The same for its DNS token.
+/// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 
-/// How long a server may take to say who has a token before the next one is asked.
+/// How long one server may take to resolve a token before the next one is tried.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum number of servers that are asked for one token.
+/// Maximum number of servers that are tried for one token.
 const SERVERS_MAX: usize = 5;
 
-/// Who speaks with this secret, by what this server knows.
+/// Resolves a token from this server's own state.
 pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
-    let speakers = host.speakers();
-    match speakers.without_catalog(secret)? {
+    let resolver = host.speakers();
+    match resolver.without_catalog(secret)? {
         Some(known) => Ok(known),
-        None => speakers.identify(view.store.acl(), secret, host.unix_ms()),
+        None => resolver.identify(view.store.acl(), secret, host.unix_ms()),
     }
 }
 
-/// What this token may see of a part of the catalog, by what this server knows. A prepared query may speak for those who run
-/// it.
-pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<May, Stranger> {
+/// The permissions with which a scope is read, from this server's own state. The token of a prepared query, if it has
+/// one, takes the place of the caller's.
+pub(crate) fn permissions_for_scope<H: Host>(
+    host: &H,
+    view: &View,
+    scope: &Scope,
+    token: &str,
+) -> Result<May, Stranger> {
     let own = match scope {
-        Scope::Prepared(name) => own_token(&view.store, name),
+        Scope::Prepared(name) => prepared_query_token(&view.store, name),
         _ => None,
     };
     Ok(identify_here(host, view, own.as_deref().unwrap_or(token))?.may.clone())
 }
 
-/// The secret with which a prepared query speaks for those who run it.
-fn own_token(store: &Store, query: &str) -> Option<String> {
+/// The token stored in a prepared query, which applies to everyone who executes it.
+fn prepared_query_token(store: &Store, query: &str) -> Option<String> {
     query::resolve(store, query).map(|query| query.token).filter(|token| !token.is_empty())
 }
 
-/// Who speaks with this secret, by what this server knows or others told this agent.
+/// Resolves a token from this server's state, the agent's cache or a server. If all fail, `down_policy` decides.
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
 }
 
-/// The caller with this secret while no server can tell.
+/// The caller that `down_policy` assumes for this secret while no server can resolve it.
 pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
     let cached = host.speakers().told(secret, host.now(), host.unix_ms());
     host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
@@ -73,8 +79,8 @@ pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
-    let speakers = host.speakers();
-    if let Some(known) = speakers.without_catalog(secret)? {
+    let resolver = host.speakers();
+    if let Some(known) = resolver.without_catalog(secret)? {
         return Ok(Some(known));
     }
     if host.facts().config.server {
@@ -83,22 +89,22 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         {
             return Ok(Some(Arc::new(response?.into())));
         }
-        let found = speakers.identify(view.store.acl(), secret, host.unix_ms());
+        let found = resolver.identify(view.store.acl(), secret, host.unix_ms());
         if found.is_err() && view.store.defers_to_consul() && Box::pin(consul::await_token(host, secret)).await {
             return identify_here(host, &host.view(), secret).map(Some);
         }
         return found.map(Some);
     }
     let requested = host.now();
-    if let Some((caller, true)) = speakers.told(secret, requested, host.unix_ms()) {
+    if let Some((caller, true)) = resolver.told(secret, requested, host.unix_ms()) {
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
     let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
-    response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
+    response.and_then(|(response, age)| resolver.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 
-/// Asks the presumed leader who has this secret, unless that is this server.
+/// Resolves a token at the presumed leader, unless that is this server.
 pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speaker> {
     host.speakers().without_catalog(secret).ok()?;
     let servers = elsewhere(host, place_write(&host.view()), 0).ok()??;
@@ -106,7 +112,8 @@ pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speak
     response.ok().map(Speaker::from)
 }
 
-/// Whom to ask about tokens, if this server may have missed changes: it is catching up, has a full disk, or has stalled.
+/// The servers that should resolve tokens if this one may have missed changes, because it is catching up, has a full
+/// disk, or has stalled.
 fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
     let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
     // A leader that has stalled does not know its successor.
@@ -124,7 +131,9 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
         let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
             Ok(Some(response)) => rpc::decode(&response).ok(),
             // Earlier releases report no age.
-            Ok(None) => host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|told| (told, Duration::ZERO)),
+            Ok(None) => {
+                host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|response| (response, Duration::ZERO))
+            }
             Err(_) => None,
         };
         if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
@@ -135,30 +144,32 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
     responses.into_iter().min_by_key(|(_, age)| *age)
 }
 
-/// Whether the client with this token may have a backup, by what this server knows. It holds all secrets.
+/// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
+/// secrets.
 pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
-    permitted_here(host, view, secret, Resource::Acl, "")
+    require_write(host, view, secret, Resource::Acl, "")
 }
 
-/// Whether the agent with this token may speak for this node, by what this server knows.
-pub(crate) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
-    permitted_here(host, view, secret, Resource::Node, node)?;
+/// Checks in this server's state that a token has `node:write` on this node.
+pub(crate) fn authorize_node_write<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+    require_write(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
-    permitted_here(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
+    require_write(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }
 
-fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, name: &str) -> Result<(), String> {
+fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resource, name: &str) -> Result<(), String> {
     if !host.speakers().enabled() {
         return Ok(());
     }
-    let caller = identify_here(host, view, secret).map_err(|stranger| stranger.to_string())?;
-    caller.may.ask(Access::Write, what, name).map_err(|right| caller.lacks(&right))
+    let caller = identify_here(host, view, secret).map_err(|error| error.to_string())?;
+    caller.may.ask(Access::Write, resource, name).map_err(|right| caller.lacks(&right))
 }
 
-/// The client of a call, if it may use the route at all, and the newest view that had to be looked at to tell.
+/// Identifies the caller and checks the route's permission. Also returns the view that decided, which may be newer than
+/// the given one.
 ///
 /// # Errors
-/// The attempt's result: a refusal, or that this server does not know enough to tell.
+/// The result of the attempt: a refusal, or unserved if this server has not caught up.
 pub(crate) async fn route<H: Host>(
     host: &H,
     mut view: Arc<View>,
@@ -167,7 +178,8 @@ pub(crate) async fn route<H: Host>(
     if !host.speakers().enabled() || request.route.permission == Permission::Open {
         return Ok((host.speakers().anyone(), view));
     }
-    let mut asked = !host.facts().config.server || view.leading;
+    // A follower may lag, so it confirms its state with a quorum once before it refuses.
+    let mut is_confirmed = !host.facts().config.server || view.leading;
     loop {
         let refused = match identify(host, &view, &request.secret).await {
             Ok(caller) => {
@@ -177,21 +189,21 @@ pub(crate) async fn route<H: Host>(
                     Err(right) => denied(&caller, &right, request.route.permission),
                 }
             }
-            Err(why) => stranger(why, request.route.permission),
+            Err(reason) => stranger(reason, request.route.permission),
         };
-        if std::mem::replace(&mut asked, true) {
+        if std::mem::replace(&mut is_confirmed, true) {
             return Err(Attempt::Done(refused));
         }
         match current(host, request.deadline).await {
             Ok(newer) => view = newer,
             // Entries may have arrived meanwhile.
             Err(_) if view.caught_up => view = host.view(),
-            Err(why) => return Err(Attempt::Unserved(why)),
+            Err(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
 }
 
-/// Prepares a read for this client: it may ask this, and sees what it may.
+/// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
 pub(crate) async fn read<H: Host>(
     host: &H,
     view: &View,
@@ -199,25 +211,25 @@ pub(crate) async fn read<H: Host>(
     caller: &Speaker,
     permission: Permission,
 ) -> Result<(), Reply> {
-    let speakers = host.speakers();
-    if !speakers.enabled() {
+    let resolver = host.speakers();
+    if !resolver.enabled() {
         return Ok(());
     }
     read.may = caller.may.clone();
     let Subject::Catalog(query) = &read.subject else { return Ok(()) };
     query
-        .permit(&view.store, &caller.may, speakers.config().list_keys)
+        .permit(&view.store, &caller.may, resolver.config().list_keys)
         .map_err(|refused| refused_read(refused, caller, permission))?;
     if let Query::Execute(execution) = query
-        && let Some(token) = own_token(&view.store, &execution.name)
+        && let Some(token) = prepared_query_token(&view.store, &execution.name)
     {
-        read.may = identify(host, view, &token).await.map_err(|why| stranger(why, permission))?.may.clone();
+        read.may = identify(host, view, &token).await.map_err(|reason| stranger(reason, permission))?.may.clone();
     }
     Ok(())
 }
 
-/// Whether a client may still see what its read has waited for: its token may have ended or changed meanwhile. If its rights
-/// are others now, the read has them, and is to be carried out again.
+/// Authorizes a blocking read again after its wait, during which the token may have expired or changed. `Ok(false)`:
+/// `read` now has other permissions, and must be evaluated again.
 pub(crate) async fn after_wait<H: Host>(
     host: &H,
     view: &View,
@@ -228,7 +240,8 @@ pub(crate) async fn after_wait<H: Host>(
         return Ok(true);
     }
     let before = std::mem::take(&mut read.may);
-    let caller = identify(host, view, &request.secret).await.map_err(|why| stranger(why, request.route.permission))?;
+    let caller =
+        identify(host, view, &request.secret).await.map_err(|reason| stranger(reason, request.route.permission))?;
     self::read(host, view, read, &caller, request.route.permission).await?;
     Ok(read.may == before)
 }
@@ -237,34 +250,34 @@ fn refused_read(refused: Denied, caller: &Speaker, permission: Permission) -> Re
     match refused {
         Denied::Lacks(right) => denied(caller, &right, permission),
         Denied::Operations(lacking) => {
-            let told = |(at, right): (usize, Right)| (at, caller.lacks(&right));
+            let describe = |(position, right): (usize, Right)| (position, caller.lacks(&right));
             let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
-            answer::refused_looks(lacking.into_iter().map(told)).with(MISSING_RULE, rule)
+            answer::refused_looks(lacking.into_iter().map(describe)).with(MISSING_RULE, rule)
         }
         Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
     }
 }
 
-/// Lets an operator make another first token who has access to the files of the leader.
+/// Allows another ACL bootstrap if an operator has put the reset file into the leader's data directory.
 ///
 /// # Errors
-/// The refusal, if the file says another index than that of the last one.
-pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
+/// A refusal if the index in the file is not that of the last bootstrap.
+pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
     let since = host.view().store.acl().bootstrapped();
     let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
     match host.reset_file(since).filter(|_| since != Index(0)) {
-        Some(said) if said != since => {
-            let why = format!("Invalid bootstrap reset index (specified {said}, reset index: {since})");
-            Err(Reply::text(500, why))
+        Some(specified) if specified != since => {
+            let reason = format!("Invalid bootstrap reset index (specified {specified}, reset index: {since})");
+            Err(Reply::text(500, reason))
         }
-        said => {
-            *reset = said;
+        specified => {
+            *reset = specified;
             Ok(())
         }
     }
 }
 
-/// Whether this client may have the agent do something.
+/// Checks that the caller may have this agent perform an action.
 pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Permission) -> Result<(), Reply> {
     if !host.speakers().enabled() {
         return Ok(());
@@ -272,7 +285,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Pe
     let permitted = match act {
         Act::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
         Act::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
-        // What their routes need was there.
+        // These need only the permission of their route, which has been checked.
         Act::Fire(_)
         | Act::Join(_)
         | Act::JoinConfigured(_)

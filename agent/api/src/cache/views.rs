@@ -113,7 +113,7 @@ pub async fn subscription<H: ClusterMember>(
 ) {
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
-    // The state for which a heartbeat has waited for the hub, unless a watch came later.
+    // The index for which the last heartbeat has waited at the hub's barrier. A new watch resets it.
     let mut settled = None;
     while pending.len().max(watches.len()) <= WATCHES_MAX {
         let event = match select(pending.next(), pin!(stream.receive())).await {
@@ -128,9 +128,13 @@ pub async fn subscription<H: ClusterMember>(
                 let response = match request {
                     Request::Watch { sent, view, min_index } => {
                         settled = None;
-                        watches.insert(view.scope.clone(), handle).iter().for_each(AbortHandle::abort);
+                        if let Some(replaced) = watches.insert(view.scope.clone(), handle) {
+                            replaced.abort();
+                        }
                         Either::Left(async move {
-                            host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
+                            if !host.reach(min_index, host.now() + REEVALUATE).await {
+                                return None;
+                            }
                             Some((sent, next_change(host, &view, token, format).await?))
                         })
                     }
@@ -146,7 +150,7 @@ pub async fn subscription<H: ClusterMember>(
             Either::Left(first) => {
                 let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
                 let Some(mut ready) = ready.flatten().collect::<Option<Vec<(u64, Response)>>>() else { return };
-                // A heartbeat vouches for the watches that are still open, so it must not overtake their updates.
+                // A heartbeat confirms that the open watches are unchanged, so it must be sent after their updates.
                 ready.sort_by_key(|(_, response)| response.content == Content::Unchanged);
                 for (request, mut response) in ready {
                     if response.content == Content::Unchanged {
@@ -164,7 +168,9 @@ pub async fn subscription<H: ClusterMember>(
 
 /// The response to a heartbeat. `None`: this server cannot serve it.
 async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool) -> Option<Response> {
-    view.caught_up.then_some(())?;
+    if !view.caught_up {
+        return None;
+    }
     if !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
@@ -192,7 +198,7 @@ impl Format {
         }
     }
 
-    /// The content and rows of the hub's answer about [`Self::subject`].
+    /// The content and rows of the hub's result for [`Self::subject`].
     fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
         let (nodes, rows) = match self {
             Self::Rows => (None, &body[..]),
@@ -214,22 +220,25 @@ async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, form
     let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
     let mut view = Some(host.view()).filter(|view| view.caught_up)?;
     loop {
-        let Ok(may) = authorize::reader(host, &view, scope, token) else {
+        let Ok(permissions) = authorize::permissions_for_scope(host, &view, scope, token) else {
             return Some(Response::without_rows(view, Content::Denied(scope.clone())));
         };
         // A waiting watch must not keep an old catalog in memory.
         drop(view);
-        let found = match wait(host, format.subject(watch), known.unwrap_or_default().0, may.clone(), timeout).await {
-            Ok(found) => found,
-            Err(Unheard::Full(_)) => {
-                return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
-            }
-            Err(_) => return None,
-        };
+        let found =
+            match wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout).await {
+                Ok(found) => found,
+                Err(Unheard::Full(_)) => {
+                    return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+                }
+                Err(_) => return None,
+            };
         view = found.view;
         let version = found.index.0;
         // The permissions may have changed during the wait.
-        if known.is_none_or(|(known, _)| known != version) && authorize::reader(host, &view, scope, token) == Ok(may) {
+        if known.is_none_or(|(known, _)| known != version)
+            && authorize::permissions_for_scope(host, &view, scope, token) == Ok(permissions)
+        {
             let (content, rows) = format.content(watch, version, &found.encoded.body)?;
             return Some(Response { view, content, rows });
         }
@@ -240,7 +249,7 @@ async fn wait<H: Host>(
     host: &H,
     subject: Subject,
     version: u64,
-    may: May,
+    permissions: May,
     timeout: Duration,
 ) -> Result<Found, Unheard> {
     let read = Read {
@@ -248,19 +257,19 @@ async fn wait<H: Host>(
         encoding: Encoding::default(),
         consistency: Consistency::Stale,
         blocking: Some(Blocking { min_index: Index(version), wait: timeout }),
-        may,
+        may: permissions,
     };
     host.wait(&read, host.now() + timeout).await
 }
 
-/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it. `None`:
-/// this server cannot serve it.
-pub async fn changes<H: Host>(host: &H, followed: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let Response { view, content, rows } = next_change(host, followed, token, Format::Rows).await?;
-    let news = match content {
+/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
+/// `None`: this server cannot serve it.
+pub async fn changes<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
+    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows).await?;
+    let update = match content {
         Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
         _ if authorize::identify_here(host, &view, token).is_err() => News::Unknown,
-        _ => News::Refused { scope: followed.scope.clone() },
+        _ => News::Refused { scope: watch.scope.clone() },
     };
-    Some(write_news(&news, &rows))
+    Some(write_news(&update, &rows))
 }

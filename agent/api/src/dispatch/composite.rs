@@ -28,7 +28,7 @@ const DEFAULT_POLICY: &str = "x-lictor-default-intention-policy";
 const MATCH: &str = "/v1/connect/intentions/match";
 /// How long a read waits for the leader, and then for any server.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before central defaults are read again after a failure.
+/// The delay before central defaults are read again after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn respond<H: Host>(
@@ -81,7 +81,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
-/// A request of its own, with the client's token. Boxed, because it is made while a request is served.
+/// Makes an internal request with the client's token. Boxed, because it recurses into `dispatch::serve`.
 fn get<'a, H: Host>(
     host: &'a H,
     request: &RequestContext<'_>,
@@ -93,7 +93,7 @@ fn get<'a, H: Host>(
 }
 
 /// Reads from the leader, or else from any server.
-async fn read_soon<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
+async fn read_with_fallback<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
     let current = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params.clone())).await;
     if let Some(reply) = current.filter(|reply| ResponseMeta::of(reply).kind != ResponseKind::ServerError) {
         return reply;
@@ -116,7 +116,7 @@ async fn authorization<H: Host>(
     let mut params = Params::default();
     params.push("by", "destination");
     params.push("name", qualified_name(destination));
-    let reply = read_soon(host, request, MATCH, params).await;
+    let reply = read_with_fallback(host, request, MATCH, params).await;
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
@@ -127,7 +127,9 @@ async fn authorization<H: Host>(
 /// The request for the central defaults of a proxy.
 fn defaults_request(service: &Service, proxy: &Proxy) -> (String, Params) {
     let mut params = Params::default();
-    proxy.upstream_services().for_each(|name| params.push("upstream", name));
+    for name in proxy.upstream_services() {
+        params.push("upstream", name);
+    }
     let subject = utf8_percent_encode(proxy.subject(&service.name), NON_ALPHANUMERIC);
     (format!("/v1/internal/central-defaults/{subject}"), params)
 }
@@ -149,7 +151,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
             let (path, params) = defaults_request(&registered, &proxy);
             let reply = match response.take() {
                 Some(reply) => reply,
-                None => read_soon(host, request, &path, params.clone()).await,
+                None => read_with_fallback(host, request, &path, params.clone()).await,
             };
             let meta = ResponseMeta::of(&reply);
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {
@@ -185,7 +187,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
     }
 }
 
-/// Waits until the registration or the defaults change. Returns the new defaults, if it was they.
+/// Waits until the registration or the central defaults change. Returns the response with the defaults if they did.
 async fn next_change<H: Host>(
     host: &H,
     request: &RequestContext<'_>,

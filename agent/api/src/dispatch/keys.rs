@@ -1,11 +1,11 @@
 //! The gossip keys of all datacenters.
 //!
-//! Each datacenter changes its keys atomically, but not all together. So a change begins only if every member everywhere
-//! could make it: servers that seal with a key that others lack would split the WAN pool.
+//! A change is atomic within a datacenter, but not across them. So it begins only if every member everywhere could
+//! apply it: servers that encrypt with a key that others lack would split the WAN pool.
 
 use crate::authorize;
 use crate::call::{Act, Reply};
-use crate::forward::{CALL_TIMEOUT, RequestContext, pass};
+use crate::forward::{CALL_TIMEOUT, RequestContext, forward_to_any};
 use crate::host::{Attempt, Host};
 use crate::http::keyring::{self, Pool};
 use crate::rpc::wan::{Keys, Request, WanError};
@@ -20,43 +20,44 @@ use lictor_gossip::{KeyOrder, KeyRefused};
 pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let facts = host.facts();
     let Some(federation) = federated(host) else {
-        return pass(host, request, federated_servers(host)).await;
+        return forward_to_any(host, request, federated_servers(host)).await;
     };
     let datacenters = [vec![facts.config.datacenter.clone()], federation.by_distance()].concat();
     let order = match keyring::order(request.call, &datacenters) {
         Ok(order) => order,
         Err(refusal) => return Attempt::Done(refusal),
     };
-    let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
+    let mut pools = run_everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
     if order != KeyOrder::List {
-        pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()).for_each(|holder| try_out(&order, holder));
+        for holder in pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()) {
+            dry_run(&order, holder);
+        }
         if pools.iter().all(Pool::is_complete) {
-            pools = everywhere(host, &datacenters, &order, &request.secret).await;
+            pools = run_everywhere(host, &datacenters, &order, &request.secret).await;
         }
     }
     Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, request.call))
 }
 
-/// Replaces a member's keys by the reason for which it would refuse an order.
-fn try_out(order: &KeyOrder, holder: &mut Holder) {
+/// If a member would refuse the operation, replaces its keys with the reason.
+fn dry_run(order: &KeyOrder, holder: &mut Holder) {
     let refusal = match &holder.keys {
         Ok(keys) => order.check(keys).err(),
-        Err(why) => (*why == KeyRefused::Empty.to_string()).then_some(KeyRefused::Off),
+        Err(reason) => (*reason == KeyRefused::Empty.to_string()).then_some(KeyRefused::Off),
     };
     if let Some(refusal) = refusal {
         holder.keys = Err(refusal.to_string());
     }
 }
 
-/// This datacenter comes first.
-async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
+/// Runs the operation in all of these datacenters concurrently. The results are in the same order.
+async fn run_everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
     let pool = async |datacenter: &String| {
-        let members = match *datacenter == host.facts().config.datacenter {
-            true => here(host, order.clone()).await,
-            false => {
-                let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
-                request(host, datacenter, keys, CALL_TIMEOUT).await
-            }
+        let members = if *datacenter == host.facts().config.datacenter {
+            run_locally(host, order.clone()).await
+        } else {
+            let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
+            request(host, datacenter, keys, CALL_TIMEOUT).await
         };
         let holder = |Keys { name, is_server, keys }| Holder { name: name.into(), is_server, keys };
         let holders = members.map(|members: Vec<Keys>| members.into_iter().map(holder).collect());
@@ -65,7 +66,7 @@ async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder,
     join_all(datacenters.iter().map(pool)).await
 }
 
-async fn here<H: Host>(host: &H, order: KeyOrder) -> Result<Vec<Keys>, WanError> {
+async fn run_locally<H: Host>(host: &H, order: KeyOrder) -> Result<Vec<Keys>, WanError> {
     let Answer::Keys { holders, .. } = host.act(Act::Keys(order), host.now() + CALL_TIMEOUT).await else {
         return Err(Unserved::Busy.into());
     };
@@ -81,5 +82,5 @@ pub(crate) async fn serve<H: Host>(host: &H, order: KeyOrder, token: &str) -> Re
         authorize::identify(host, &host.view(), token).await.map_err(|error| WanError::Denied(error.to_string()))?;
     let access = if order == KeyOrder::List { Access::Read } else { Access::Write };
     caller.may.ask(access, Resource::Keyring, "").map_err(|right| WanError::Denied(caller.lacks(&right)))?;
-    here(host, order).await
+    run_locally(host, order).await
 }

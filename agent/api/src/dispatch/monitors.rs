@@ -16,7 +16,7 @@ pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
     local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
 }
 
-/// `node`: the caller's, if the server port has confirmed it.
+/// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
 pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
     let view = host.view();
     let Some(state) = host.state().filter(|_| view.leading && view.caught_up) else { return Response::NotLeader };
@@ -28,7 +28,7 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
     tally.set_epoch(view.epoch);
     match caller {
         Ok(caller) => tally.receive(&node.into(), &caller.may, report, host.now()),
-        // Its successor may know the token.
+        // This server may have been deposed, and the new leader may know the token.
         Err(_) if view.is_outdated(host.now()) => Response::NotLeader,
         Err(error) => {
             tally.retain_monitors(|other| other != node, host.now());
@@ -43,20 +43,29 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
     let Some(node) = node.filter(|node| view.store.node(node).is_some()) else {
         return (!view.store.has_health_settings()).then(Vec::new);
     };
-    Some(view.store.services_of(node).filter(|one| view.store.is_protected(one)).map(|one| one.id.clone()).collect())
+    Some(
+        view.store
+            .services_of(node)
+            .filter(|instance| view.store.is_protected(instance))
+            .map(|instance| instance.id.clone())
+            .collect(),
+    )
 }
 
 pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
     let view = host.view();
-    let may = Noting::new(&caller.may);
+    let permissions = Noting::new(&caller.may);
     let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
-    let is_service = |name: &str| is_named("service", name) && may.service_read(name);
+    let is_service = |name: &str| is_named("service", name) && permissions.service_read(name);
     let is_selected = |check: &Check| {
         let has_service = || match &*check.service_name {
-            "" => !call.params.has("service") || view.store.services_of(&check.node).any(|one| is_service(&one.name)),
+            "" => {
+                !call.params.has("service")
+                    || view.store.services_of(&check.node).any(|instance| is_service(&instance.name))
+            }
             service => is_service(service),
         };
-        is_named("node", &check.node) && has_service() && may.node_read(&check.node)
+        is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
     };
     let mut polls = Vec::new();
     if let Some(mut tally) = host.state().map(|state| state.monitoring().tally()) {
@@ -67,9 +76,9 @@ pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
         }
     }
     for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
-        let node = view.store.node(&vote.monitor).filter(|node| may.node_read(&node.name));
+        let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));
         vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();
     }
     let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
-    if may.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }

@@ -1,7 +1,8 @@
 //! `/v1/health/troubles` at the agent that the client called.
 //!
-//! The catalog lacks the worst troubles: those that keep it from being written or read. So this agent falls back to a stale
-//! read, adds what it knows itself, and says what is missing. The list is empty only if it is complete.
+//! The catalog cannot hold the worst troubles: those that prevent writing or reading it. So this agent falls back to a
+//! stale read, adds its own conditions, and adds an entry for whatever it could not see. An empty list is always
+//! complete.
 
 use super::serve_route;
 use crate::acl::{May, Who};
@@ -25,10 +26,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
-/// The header of a response that says what it lacks. Agents of earlier releases do not send it.
+/// Marks a response that lists its own gaps. Agents of earlier releases do not send it.
 pub const COMPLETED: &str = "x-lictor-conditions";
 
-/// How long the leader may take before any server is asked, and how long that one may.
+/// How long to wait for the leader, and then for a stale read from any server.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const STALE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Age from which a server's state is reported as outdated.
@@ -52,21 +53,21 @@ pub(super) async fn complete<H: Host>(
     }
     let meta = reply.as_ref().map(ResponseMeta::of);
     let secret = host.speakers().secret_for(call.secret());
-    let (who, may) = match authorize::identify(host, &host.view(), &secret).await {
+    let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Who::Anonymous, May::nothing()),
     };
     let active = conditions.active(host.now());
-    let seen = Noting::new(&may);
+    let noting = Noting::new(&permissions);
     let mut known = Vec::new();
     let mut announced = Vec::new();
     if !is_remote {
         // This agent's own conditions first: they may be why it knows no leader.
-        known = of_this_agent(host, &active, &seen);
-        known.extend(leaderless(host, meta, &active, &may));
-        announced = of_members(&host.local(), host.facts().node_id, &seen);
+        known = of_this_agent(host, &active, &noting);
+        known.extend(no_leader_trouble(host, meta, &active, &permissions));
+        announced = of_members(&host.local(), host.facts().node_id, &noting);
     }
-    let blind_spots = blind_spots(meta, &who, &may, seen.left_out());
+    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out());
 
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
@@ -74,13 +75,13 @@ pub(super) async fn complete<H: Host>(
         Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
     });
     let reply = reply.with(COMPLETED, "true");
-    if known.is_empty() && announced.is_empty() && blind_spots.is_empty() {
+    if known.is_empty() && announced.is_empty() && gaps.is_empty() {
         return (reply, route);
     }
     let Ok(stored) = serde_json::from_slice(&reply.body) else {
         return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
     };
-    let troubles = [merge(known, stored, announced), blind_spots].concat();
+    let troubles = [merge(known, stored, announced), gaps].concat();
     (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
 }
 
@@ -98,10 +99,11 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
 
 /// The sources are in the order of their precision. A condition that several have is taken from the first.
 fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
-    let mut seen = BTreeSet::new();
+    let mut noting = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
-    troubles
-        .retain(|one| one.kind != WireTrouble::AGENT || seen.insert((one.node.to_lowercase(), one.condition.clone())));
+    troubles.retain(|one| {
+        one.kind != WireTrouble::AGENT || noting.insert((one.node.to_lowercase(), one.condition.clone()))
+    });
     troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
     troubles
 }
@@ -117,10 +119,12 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || reply.status != 500;
 
-    let first = match () {
-        () if is_strict || params.has("index") => Some(Box::pin(serve_route(host, call)).await),
-        () if has_leader && !params.has("stale") => within(LEADER_TIMEOUT, call).await,
-        () => None,
+    let first = if is_strict || params.has("index") {
+        Some(Box::pin(serve_route(host, call)).await)
+    } else if has_leader && !params.has("stale") {
+        within(LEADER_TIMEOUT, call).await
+    } else {
+        None
     };
     let mut stale = Call { params: params.without("index").without("max_stale").without("stale"), ..call.clone() };
     stale.params.push("stale", "");
@@ -132,27 +136,33 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     served.map_or((None, None), |(reply, route)| (Some(reply), route))
 }
 
-fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Active], may: &May) -> Option<WireTrouble> {
+/// The trouble of a cluster without a leader, if that is the case.
+fn no_leader_trouble<H: Host>(
+    host: &H,
+    response: Option<ResponseMeta>,
+    active: &[Active],
+    permissions: &May,
+) -> Option<WireTrouble> {
     let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
     let has_leader = match response {
         Some(meta) => meta.known_leader == Some(true),
         None if host.facts().config.server => Freshness::of(&host.view(), host.now()).known_leader,
         None => known.is_none(),
     };
-    // That condition says why there is none.
+    // `NoCluster` already explains why there is no leader.
     if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
         return None;
     }
-    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| may.node_read(server)));
+    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| permissions.node_read(server)));
     let since = known.map(|active| since(host, active)).unwrap_or_default();
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }
 
-fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<WireTrouble> {
+fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &Noting<'_>) -> Vec<WireTrouble> {
     let name = &host.facts().node_name;
-    let detailed = may.allows(Access::Read, Resource::Agent, name);
+    let detailed = permissions.allows(Access::Read, Resource::Agent, name);
     let trouble = |active: &Active| {
-        let is_named = detailed || may.node_read(name);
+        let is_named = detailed || permissions.node_read(name);
         let detail = if detailed { active.condition.detail.clone() } else { String::new() };
         let condition = Condition { detail, ..active.condition.clone() };
         let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
@@ -162,15 +172,20 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<
 }
 
 /// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
-fn of_members(local: &LocalView, me: Uuid, may: &dyn Authorizer) -> Vec<WireTrouble> {
-    let others = local.members.iter().filter(|member| member.id != me && member.is_live() && !member.is_foreign());
+fn of_members(local: &LocalView, own_id: Uuid, permissions: &dyn Authorizer) -> Vec<WireTrouble> {
+    let others = local.members.iter().filter(|member| member.id != own_id && member.is_live() && !member.is_foreign());
     let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
-    let visible = announced.filter(|(node, _)| may.node_read(node));
+    let visible = announced.filter(|(node, _)| permissions.node_read(node));
     visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
 }
 
 /// Why the list may be incomplete. `is_filtered`: this agent has left something out.
-fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
+fn visibility_gaps(
+    response: Option<ResponseMeta>,
+    who: &Who,
+    permissions: &May,
+    is_filtered: bool,
+) -> Vec<WireTrouble> {
     let Some(meta) = response else {
         let output = "No server has responded, so the troubles of services and of other agents are unknown.";
         let remedy = "Run `lictor doctor` on this machine.";
@@ -187,7 +202,7 @@ fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered
         found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
     }
     // A client without a token does not learn whether anything is hidden, only that it may be.
-    let reads_all = may.reads_all(Resource::Node) && may.reads_all(Resource::Service);
+    let reads_all = permissions.reads_all(Resource::Node) && permissions.reads_all(Resource::Service);
     let hidden = match who {
         Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
         _ => (is_filtered || meta.is_filtered).then_some("There are troubles that this token may not read."),
@@ -200,7 +215,7 @@ fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered
 }
 
 fn since<H: Host>(host: &H, active: &Active) -> String {
-    // From the offset between the clocks, which unlike each of them is the same in every request.
+    // Computed from the offset between the boot clock and the wall clock, so that every request shows the same time.
     let zero_ms = host.now().unix_ms_at_zero(host.unix_ms());
     wire::rfc3339(active.since.unix_ms(zero_ms))
 }

@@ -15,7 +15,7 @@ const REACH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time to confirm a state with a quorum; below the time that clients wait for a response.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Where a call can be served, as far as this server knows.
+/// Where a request can be served, as far as this server knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
     Here,
@@ -24,7 +24,7 @@ pub enum Placement {
     Nowhere(Unserved),
 }
 
-/// Where a plan can be carried out: any server that has caught up answers stale reads; everything else about the
+/// Where a plan can be executed: any server that has caught up serves stale reads; everything else about the
 /// catalog needs the leader.
 pub fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
@@ -42,7 +42,7 @@ pub fn place(plan: &Plan, view: &View) -> Placement {
     }
 }
 
-/// Where a read can be answered.
+/// Where a read can be served.
 pub fn place_read(consistency: Consistency, view: &View) -> Placement {
     match consistency {
         Consistency::Stale if view.caught_up => Placement::Here,
@@ -60,22 +60,24 @@ pub fn place_write(view: &View) -> Placement {
     }
 }
 
-/// Whether a view that a quorum found fresh enough may answer a read that is not stale. A server that was deposed
-/// meanwhile may have entries that the new leader has not applied yet. It must not show them first, or a later read
-/// under the new leader's lease would show an older state.
+/// Checks that a view which a quorum has confirmed may serve a read that is not stale. A server that was deposed
+/// meanwhile may have entries that the new leader has not applied yet. If it showed them, a later read under the new
+/// leader's lease could go back to an older state.
 ///
 /// # Errors
-/// [`Unserved::NoLeader`]: ask the new leader.
+/// [`Unserved::NoLeader`]: retry at the new leader.
 pub const fn still_leads(view: &View) -> Result<(), Unserved> {
     if view.leading { Ok(()) } else { Err(Unserved::NoLeader) }
 }
 
-/// Whether this agent's own state is kept current. A server with a full disk asks the others, as a client agent does.
+/// Whether this agent's own state is kept current. A server with a full disk queries the others, as a client agent
+/// does.
 pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
     host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
 }
 
-/// A view that is fresh enough: this one, or a newer one after asking a majority.
+/// A view that satisfies `consistency`: the given one for a stale read or under the leader's lease, and otherwise one
+/// that a quorum has confirmed.
 pub async fn trusted<H: Host>(
     host: &H,
     view: Arc<View>,
@@ -90,14 +92,14 @@ pub async fn trusted<H: Host>(
     still_leads(&view).map(|()| view)
 }
 
-/// This server's view, once it holds all that was committed when it was asked for.
+/// This server's view, once it has applied everything that was committed before this call (Raft's ReadIndex).
 ///
 /// # Errors
-/// [`Unserved`] if no majority answers in time.
+/// [`Unserved`] if no majority responds in time.
 pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
     let index = match host.read_index(deadline).await {
         Answer::ReadAt(index) => index,
-        Answer::Unserved(why) => return Err(why),
+        Answer::Unserved(reason) => return Err(reason),
         _ => return Err(Unserved::NoLeader),
     };
     while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {
@@ -108,7 +110,8 @@ pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, 
     Ok(host.view())
 }
 
-/// This server's state and its age. One older than `max_age` is confirmed with a quorum, if there is any.
+/// This server's view and its age. A view older than `max_age` is confirmed with a quorum if possible, and is otherwise
+/// returned as it is.
 pub(crate) async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), Unserved> {
     let view = host.view();
     if !view.caught_up {

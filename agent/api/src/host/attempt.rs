@@ -2,28 +2,28 @@
 
 use lictor_core::unserved::Unserved;
 
-/// The result of one attempt; `T` is its answer.
+/// The result of one attempt; `T` is its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attempt<T> {
     Done(T),
-    /// It surely had no effect.
+    /// The request certainly had no effect.
     Unserved(Unserved),
-    /// The answer was lost, or did not come in time: a write may have been applied.
+    /// The response was lost, or did not come in time: a write may have been applied.
     Lost,
 }
 
 impl<T> Attempt<T> {
-    /// Converts the answer, if there is one.
-    pub fn map<U>(self, make: impl FnOnce(T) -> U) -> Attempt<U> {
+    /// Converts the response, if there is one.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
         match self {
-            Self::Done(answer) => Attempt::Done(make(answer)),
-            Self::Unserved(why) => Attempt::Unserved(why),
+            Self::Done(response) => Attempt::Done(convert(response)),
+            Self::Unserved(reason) => Attempt::Unserved(reason),
             Self::Lost => Attempt::Lost,
         }
     }
 }
 
-/// Whether a call may be repeated, and so what a lost answer means.
+/// Whether a request may be retried after its response was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// It changes nothing: repeat it.

@@ -1,6 +1,6 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
-use crate::authorize::{self, By, step, submit};
+use crate::authorize::{self, By, submit, submit_for_client};
 use crate::call::{Call, Method, Params, Reply};
 use crate::conditions::accessors;
 use crate::dispatch;
@@ -29,7 +29,8 @@ const TOKENS_POLL: Duration = Duration::from_millis(20);
 const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
                             them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
-/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it beforehand.
+/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it
+/// beforehand.
 async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let origin = origin.filter(|origin| origin != own).map(|origin| {
@@ -65,7 +66,7 @@ async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Opti
         store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
     let (common, returning): (Vec<_>, _) =
         saved.map(|token| token.accessor).partition(|accessor| present.contains(accessor));
-    // A new cluster has deleted none of them.
+    // Without any token in common this is a new cluster, which has deleted none of them.
     Some(if common.is_empty() { Vec::new() } else { returning })
 }
 
@@ -83,7 +84,7 @@ impl Origin {
         Self { source, servers: servers.collect() }
     }
 
-    /// Empty for a backup of this cluster.
+    /// The ids that identify the cluster which saved the backup; empty if that is this one.
     fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
         let own = host.state().and_then(|state| state.servers().lineage());
         match self.source.cluster {
@@ -94,8 +95,8 @@ impl Origin {
     }
 }
 
-/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is the
-/// response to the client.
+/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is
+/// the response to the client.
 pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_deref();
@@ -104,22 +105,24 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
     let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
-    let by = By::Token(token);
-    // No agent can follow into another datacenter.
+    let submitter = By::Token(token);
+    // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {
-        let count = stage(host, id, store, by).await?;
+        let count = stage(host, id, store, submitter).await?;
         if !predecessors.is_empty() {
-            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, by).await? {
+            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, submitter)
+                .await?
+            {
                 return Ok(());
             }
             warnings.extend(origin.source.cluster.map(|_| NO_SUCCESSOR.to_owned()));
         }
-        apply(host, RestoreCommand::Commit { id, count }, by).await
+        apply(host, RestoreCommand::Commit { id, count }, submitter).await
     };
     if let Err(reply) = steps.await {
         // If this fails too, the staged rows are removed after a timeout.
-        submit(host, Command::Restore(RestoreCommand::Abort { id }), by, || {}).await;
+        submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
         return Err(reply);
     }
     if host.speakers().enabled() {
@@ -129,12 +132,12 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
 }
 
 /// Returns false, with nothing changed, if the cluster has not reached the feature level.
-async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<bool, Reply> {
+async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<bool, Reply> {
     // A server of an earlier release could not read the request.
     if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
         return Ok(false);
     }
-    match step(host, &Command::Restore(command), by).await {
+    match submit_for_client(host, &Command::Restore(command), submitter).await {
         Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
         result => applied(result).map(|()| true),
     }
@@ -142,8 +145,8 @@ async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, by: By<
 
 /// Sends the rows of a restore through the log, and returns the number of steps.
 #[doc(hidden)]
-pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Result<u64, Reply> {
-    apply(host, RestoreCommand::Begin { id }, by).await?;
+pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: By<'_>) -> Result<u64, Reply> {
+    apply(host, RestoreCommand::Begin { id }, submitter).await?;
     // The backup may be one of a release that did not state the level.
     let mut tables = store.to_backup().tables().peekable();
     let mut number = 0;
@@ -156,15 +159,15 @@ pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Res
             bytes += table.len();
             rows.push(table.into());
         }
-        apply(host, RestoreCommand::Stage { id, number, rows }, by).await?;
+        apply(host, RestoreCommand::Stage { id, number, rows }, submitter).await?;
         number += 1;
     }
     Ok(number)
 }
 
 /// Repeats a step until it has certainly been applied.
-async fn apply<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<(), Reply> {
-    applied(step(host, &Command::Restore(command), by).await)
+async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<(), Reply> {
+    applied(submit_for_client(host, &Command::Restore(command), submitter).await)
 }
 
 fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
@@ -172,7 +175,7 @@ fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
         Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
         Ok(Some(_done)) => Ok(()),
         Ok(None) => Err(outcome_unknown()),
-        Err(why) => Err(given_up(why)),
+        Err(reason) => Err(given_up(reason)),
     }
 }
 

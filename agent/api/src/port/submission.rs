@@ -1,4 +1,5 @@
-//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the steps of a restore.
+//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the
+//! steps of a restore.
 
 use super::{Caller, PortError};
 use crate::authorize::submit_forwarded;
@@ -15,16 +16,19 @@ const CONDITIONS_MAX: usize = 64 << 10;
 /// Maximum length of a name or id, in bytes. Refusals quote them.
 const NAME_MAX: usize = 64 << 10;
 
-/// `size`: that of the request, in bytes.
-pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submission, size: usize) -> Submitted {
-    let command = match validate(submission.command, size, caller) {
+/// Validates and applies a command from an agent. `size` is the size of the request in bytes.
+pub(super) async fn submit<H: Host>(host: &H, connection: &Caller, submission: Submission, size: usize) -> Submitted {
+    let command = match validate(submission.command, size, connection) {
         Ok(command) => command,
         // As an outcome, so that the agent logs the reason.
-        Err(why) => {
-            return Submitted::Applied(Outcome::Refused(Refusal::Denied { why: why.to_string(), rule: String::new() }));
+        Err(reason) => {
+            return Submitted::Applied(Outcome::Refused(Refusal::Denied {
+                why: reason.to_string(),
+                rule: String::new(),
+            }));
         }
     };
-    // A restore is one request of its client, and cannot resume.
+    // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
     if !matches!(command, Command::Restore(_)) && host.over_rate(Operation::Write).is_some() {
         return Submitted::Unserved(Unserved::Busy);
     }
@@ -34,13 +38,15 @@ pub(super) async fn submit<H: Host>(host: &H, caller: &Caller, submission: Submi
     };
     let node_token = writes_node.then(|| submission.token.clone());
     let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
-    if let (Some(token), Submitted::Applied(Outcome::Done)) = (node_token, &submitted) {
-        caller.wrote_node(&token);
+    if let Some(token) = node_token
+        && matches!(submitted, Submitted::Applied(Outcome::Done))
+    {
+        connection.wrote_node(&token);
     }
     submitted
 }
 
-fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, PortError> {
+fn validate(command: Command, size: usize, connection: &Caller) -> Result<Command, PortError> {
     let (node, names): (&str, Vec<&str>) = match &command {
         Command::Register(register) => {
             let service = register.service.iter().flat_map(|service| [&*service.id, &service.name]);
@@ -64,7 +70,7 @@ fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, P
     if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
         return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });
     }
-    caller.speaks_for(node)?;
+    connection.require_node(node)?;
     Ok(match command {
         Command::Register(register) => Command::Register(Box::new(registration::complete(*register)?)),
         other => other,

@@ -1,7 +1,7 @@
 //! Messages that carry the version and age of a server's state, for what client agents cache.
 //!
-//! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age from
-//! then, so a response that was delayed on the way never looks fresher than it is.
+//! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age
+//! from then, so a response that was delayed on the way never looks fresher than it is.
 
 use super::{AskedToFollow, Failed};
 use lictor_catalog::{Index, Scope};
@@ -103,7 +103,7 @@ pub enum Content {
     Status { node: Option<Index>, leader: Option<SocketAddr> },
 }
 
-/// What an agent's rows in the catalog rest on. When it changes, they may be gone.
+/// Identifies the catalog and the node row that an agent has synced to. When it changes, the agent's rows may be gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     pub stamp: Stamp,

@@ -1,4 +1,4 @@
-//! The date by which the leader may delete something. One machine's date is not enough.
+//! The date that the leader trusts for deleting expired data. One machine's clock is not enough.
 
 use crate::host::Host;
 use crate::rpc::status::{STATUS, ServerStatus};
@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// How far the dates of servers that agree may differ.
 const TOLERANCE_MS: u64 = 60_000;
 /// How long the date of a single server must be steady.
-const PROBATION: Duration = Duration::from_secs(3600);
+const STEADY_MIN: Duration = Duration::from_secs(3600);
 
 /// How long this machine's date has not jumped, as far as these calls have seen.
 pub(super) fn steady_for<H: Host>(host: &H) -> Duration {
@@ -29,7 +29,7 @@ pub(super) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Resu
 pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     let voters: Vec<_> = host.view().servers.iter().filter(|server| server.voter).cloned().collect();
     let own = host.unix_ms();
-    let steady = (steady_for(host) >= PROBATION).then_some(own);
+    let steady = (steady_for(host) >= STEADY_MIN).then_some(own);
     if voters.len() <= 1 {
         return steady;
     }
@@ -43,8 +43,8 @@ pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     dates.windows(last + 1).find(|dates| dates[last] - dates[0] <= TOLERANCE_MS).map(|dates| dates[0])
 }
 
-/// A leader that differs from most servers hands over, since it dates certificates and judges invitations. Returns whether it
-/// has tried.
+/// Transfers leadership if this leader's clock differs from the majority's, since the leader dates certificates and
+/// checks the expiry of invitations. Returns whether it has tried.
 pub(super) async fn hand_over_if_wrong<H: Host>(host: &H) -> bool {
     let is_wrong = host.view().leading
         && confirmed_ms(host).await.is_some_and(|date| date.abs_diff(host.unix_ms()) > 2 * TOLERANCE_MS);

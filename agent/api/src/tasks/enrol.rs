@@ -66,15 +66,15 @@ pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
     request: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {
     let mut refusal = None;
-    let mut silence = "no server is known: name some in retry_join".to_owned();
+    let mut failure = "no server is known: name some in retry_join".to_owned();
     for server in servers {
         match request(server).await {
             Ok(response) => return Ok(response),
-            Err(Failed::Refused(why)) => refusal = Some(format!("{server}: {why}")),
-            Err(Failed::NotSent | Failed::Lost) => silence = format!("{server} does not answer"),
+            Err(Failed::Refused(reason)) => refusal = Some(format!("{server}: {reason}")),
+            Err(Failed::NotSent | Failed::Lost) => failure = format!("{server} does not answer"),
         }
     }
-    Err(refusal.unwrap_or(silence))
+    Err(refusal.unwrap_or(failure))
 }
 
 /// Requests a new certificate from one of these servers.
@@ -84,13 +84,13 @@ pub async fn obtain(
     servers: Vec<SocketAddr>,
     token: &Secret,
 ) -> Result<(), String> {
-    let wanted = &facts.config.tls.auto_encrypt;
+    let config = &facts.config.tls.auto_encrypt;
     let request = AskedCertificate {
         datacenter: facts.config.datacenter.clone(),
         node: facts.node_name.clone(),
         key: Vec::new(),
-        names: wanted.names.clone(),
-        addresses: wanted.addresses.clone(),
+        names: config.names.clone(),
+        addresses: config.addresses.clone(),
         token: token.reveal().to_owned(),
     };
     first_response(servers, |server| certificate.request(server, request.clone())).await
@@ -104,7 +104,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
     loop {
         let life = certificate.validity();
         if life.is_zero() {
-            // A clock is wrong, so the next one may be no better.
+            // A clock may be wrong, so the next certificate may be invalid too: back off.
             sleep(host, delay).await;
             delay = backoff.delay(&mut host.rng());
         } else {
@@ -122,7 +122,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
     }
 }
 
-/// By the boot clock or by the date, which can jump.
+/// Waits for two thirds of the certificate's remaining life, by the boot clock or by the date, which can jump.
 async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life: Duration) {
     let due = host.now() + life / 3 * 2;
     while host.now() < due && certificate.validity() > life / 3 {
@@ -130,7 +130,7 @@ async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life:
     }
 }
 
-/// Passes the gossip addresses of the living servers to `save` when one is new.
+/// Passes the gossip addresses of the live servers to `save` when one is new.
 pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
     let mut saved = Vec::new();
     loop {

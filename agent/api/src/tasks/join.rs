@@ -22,22 +22,23 @@ const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
 const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
 /// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt open.
+/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt
+/// open.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
-/// Up to this many remembered members are all asked at once.
+/// Up to this many remembered members are all tried at once.
 const REMEMBERED_FEW: usize = 8;
-/// How many of a longer list are asked first, and how many if those know too few of the others.
+/// How many of a longer list are tried first, and how many if those know too few of the others.
 const REMEMBERED_SAMPLES: [usize; 2] = [3, 64];
 /// Attempts through remembered members by a server that lacks no voter.
 const REMEMBERED_ATTEMPTS: u32 = 8;
 
 /// A gossip pool to stay in.
 trait Pool: Sync {
-    /// Of its log lines.
+    /// The prefix of its log lines.
     const PREFIX: &str;
 
     fn needs_attempt(&self) -> bool;
@@ -75,9 +76,9 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
 }
 
 /// Waits for a condition on the servers.
-async fn until<H: Host>(host: &H, interval: Duration, holds: impl Fn() -> bool) {
+async fn until<H: Host>(host: &H, interval: Duration, condition: impl Fn() -> bool) {
     let mut seen = host.leadership();
-    while !holds() {
+    while !condition() {
         host.pause(host.now().until_tick((interval / 2).max(POLL_INTERVAL_MIN)), seen).await;
         seen = host.leadership();
     }
@@ -135,7 +136,9 @@ struct Lan<'a, H, F> {
 
 impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
     fn report_ready(&mut self) {
-        self.ready.take().into_iter().for_each(|ready| ready());
+        if let Some(ready) = self.ready.take() {
+            ready();
+        }
     }
 
     /// A client agent needs one server, and a server all voters.
@@ -175,32 +178,27 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         2 * self.missing().len() < self.remembered.len()
     }
 
-    /// Where a client agent has last had servers.
+    /// The addresses of the servers that a client agent knew last.
     fn last_servers(&self) -> Vec<SocketAddr> {
         self.host.state().map(|state| state.servers().history().server_addresses().collect()).unwrap_or_default()
     }
 
-    /// Finds servers that were rebuilt and restored, however this agent had joined.
-    async fn try_last_servers(&self) {
-        let servers = self.last_servers();
-        if !servers.is_empty()
-            && let Err(problem) = request(self.host, Act::Rejoin(servers)).await
+    /// Joins through addresses known from earlier. A failure is only logged, with `description` naming them.
+    async fn rejoin(&self, addresses: Vec<SocketAddr>, description: &str) {
+        if !addresses.is_empty()
+            && let Err(problem) = request(self.host, Act::Rejoin(addresses)).await
         {
-            tracing::debug!(target: LOG, "the last servers were not joined: {problem}");
+            tracing::debug!(target: LOG, "{description} were not joined: {problem}");
         }
     }
 
-    /// Each member responds with its whole list, so few are asked at first.
+    /// Each member responds with its whole list, so few are tried at first.
     async fn try_remembered(&self) {
         for sample in REMEMBERED_SAMPLES {
             let mut missing = self.missing();
             let are_few = missing.len() <= REMEMBERED_FEW;
             missing.truncate(if are_few { REMEMBERED_FEW } else { sample });
-            if !missing.is_empty()
-                && let Err(problem) = request(self.host, Act::Rejoin(missing)).await
-            {
-                tracing::debug!(target: LOG, "remembered members were not joined: {problem}");
-            }
+            self.rejoin(missing, "remembered members").await;
             if are_few || self.knows_most() {
                 return;
             }
@@ -225,6 +223,7 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     async fn attempt(&mut self) -> Result<(), String> {
         let host = self.host;
         let had_servers = !self.lacks_servers();
+        // `configured` completes when the attempt with the configured addresses ends and drops the signal.
         let mut running = Signal::default();
         let configured = running.listener();
         let first = async {
@@ -239,7 +238,8 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
                 self.try_remembered().await;
             }
             if self.lacks_servers() {
-                self.try_last_servers().await;
+                // Finds servers that were rebuilt and restored, however this agent had joined.
+                self.rejoin(self.last_servers(), "the last servers").await;
             }
         })
         .await;
@@ -307,10 +307,10 @@ impl<H: Host> Pool for Wan<'_, H> {
 }
 
 /// The addresses to remember for the next start: the servers, also failed ones, and then the other live members.
-pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
+pub fn peers(members: &[Member], own_id: uuid::Uuid) -> Vec<SocketAddr> {
     let is_peer = |member: &&Member| member.is_live() || (member.status == MemberStatus::Dead && member.is_server());
     let mut peers: Vec<_> =
-        members.iter().filter(|member| member.id != me && !member.is_foreign()).filter(is_peer).collect();
+        members.iter().filter(|member| member.id != own_id && !member.is_foreign()).filter(is_peer).collect();
     if !peers.iter().any(|member| member.is_live()) {
         return Vec::new();
     }
@@ -318,7 +318,8 @@ pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
     peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
 }
 
-/// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another one.
+/// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another
+/// one.
 pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
     let Some(state) = host.state() else { return false };
     let has_changed = state.servers().set_lineage(lineage);

@@ -31,7 +31,7 @@ const IDLE: Duration = Duration::from_secs(2);
 const SIGNING_DELAY: Duration = Duration::from_secs(30);
 /// An intermediate CA that is valid within so many seconds is kept: a later one would be no better.
 const SKEW_MAX: u64 = 3600;
-/// How long a token is reported that has come back.
+/// How long a deleted token that has come back is reported.
 const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
@@ -70,7 +70,7 @@ enum Error {
 impl From<WanError> for Error {
     fn from(error: WanError) -> Self {
         match error {
-            WanError::Denied(why) => Self::Token(why),
+            WanError::Denied(reason) => Self::Token(reason),
             WanError::Unknown => Self::NoPrimary,
             other => Self::Wan(other),
         }
@@ -117,7 +117,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
                 if !matches!(error, Error::Outdated) {
                     federation.replication().error = Some((host.unix_ms(), error.to_string()));
                 }
-                // A primary that joins ends the pause.
+                // A primary that joins ends the backoff.
                 host.pause(backoff.delay(&mut host.rng()), leadership).await;
             }
         }
@@ -155,7 +155,8 @@ fn version(store: &Store) -> Option<SharedVersion> {
     store.replication()?.version
 }
 
-/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the copy.
+/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the
+/// copy.
 async fn copy<H: Host>(
     host: &H,
     federation: &Federation,
@@ -212,7 +213,7 @@ fn tokens(rows: &[SharedChange]) -> impl Iterator<Item = &Token> {
     })
 }
 
-/// Whether the primary's rows have a common past with those here. `None` if it has neither tokens nor a CA to tell by.
+/// Whether the primary's rows share a history with the local ones. `None` if it has neither tokens nor a CA to compare.
 fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Option<bool> {
     // A trust domain may be configured, and a root imported.
     let ids = |roots: &Roots| -> BTreeSet<_> {
@@ -235,9 +236,9 @@ fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[Shar
     status.returned.extend(returned.map(|token| (token.accessor, host.now() + RETURNED_TIME)));
 }
 
-/// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or datacenter's data is
-/// checked in the same way, because this may be the last copy. One that was recovered, or restored from its own backup, is
-/// the same primary.
+/// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or
+/// datacenter's data is checked in the same way, because this may be the last copy. One that was recovered, or restored
+/// from its own backup, is the same primary.
 async fn start<H: Host>(
     host: &H,
     federation: &Federation,
@@ -277,8 +278,8 @@ async fn start<H: Host>(
     Ok(())
 }
 
-/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore were
-/// accepted. The first copy has no version until it is complete.
+/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore
+/// were accepted. The first copy has no version until it is complete.
 async fn apply<H: Host>(
     host: &H,
     restore: Option<u64>,
@@ -338,8 +339,11 @@ async fn copy_roots<H: Host>(
 }
 
 async fn new_intermediate<H: Host>(host: &H, primary: &Roots, key: IntermediateKey) -> Result<Intermediate, Error> {
-    let for_vault = provider::is_vault(&primary.rotation).then(|| key.request());
-    let for_vault = for_vault.transpose().map_err(|error| Error::Key(error.to_string()))?;
+    let for_vault = if provider::is_vault(&primary.rotation) {
+        Some(key.request().map_err(|error| Error::Key(error.to_string()))?)
+    } else {
+        None
+    };
     let message = |token| match for_vault {
         Some(request) => Request::VaultIntermediate { request, token },
         None => Request::Intermediate { key: key.public, token },

@@ -1,4 +1,5 @@
-//! The leader of a primary asks the other datacenters how far they have copied it, and reports those that miss its changes.
+//! The leader of a primary asks the other datacenters how far they have copied it, and reports those that miss its
+//! changes.
 //!
 //! It reads their HTTP status of replication, which every release with federation has.
 
@@ -68,9 +69,10 @@ pub async fn run<H: Host>(host: &H, state: &State) {
         let earlier = host.view().store.shared_index().0;
         sleep(host, INTERVAL).await;
         let is_primary = host.view().leading && primary(config, &host.view().store) == config.datacenter;
-        let Findings { secondaries, problems } = match is_primary {
-            true => examine(host, state.federation().status(host.now()), earlier).await,
-            false => Findings::default(),
+        let Findings { secondaries, problems } = if is_primary {
+            examine(host, state.federation().status(host.now()), earlier).await
+        } else {
+            Findings::default()
         };
         state.federation().set_secondaries(secondaries);
         let conditions = problems.into_iter().map(|(kind, problems)| Condition::new(kind, problems.join("; ")));

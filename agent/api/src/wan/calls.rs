@@ -1,8 +1,8 @@
-//! Which datacenter a call is for, and forwarding it there.
+//! Which datacenter a request is for, and forwarding it there.
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
 use crate::call::{Call, Method, Params, Reply};
-use crate::forward::{RequestContext, Wait, budget_ms, given_up, pass, servers};
+use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, given_up, servers};
 use crate::host::{Attempt, Host, Operation, await_store};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
@@ -15,7 +15,7 @@ use lictor_core::wan::is_federated;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A parameter that a call gains for each datacenter that it leaves.
+/// A parameter that a request gains for each datacenter that it leaves.
 const ORIGIN: &str = "x-lictor-origin";
 /// To a named datacenter, and from there to its primary.
 const CROSSINGS_MAX: usize = 2;
@@ -28,7 +28,7 @@ const KEYRING: &str = "/v1/operator/keyring";
 const EVERYWHERE: [&str; 2] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters"];
 /// As in Consul, only the body names the datacenter of these.
 const REGISTRATIONS: [&str; 2] = ["/v1/catalog/register", "/v1/catalog/deregister"];
-/// As in Consul, these writes go to the primary of the agent that is asked, whichever datacenter they name.
+/// As in Consul, these writes go to the primary of the agent that the client called, whichever datacenter they name.
 const MESH: [&str; 2] = ["/v1/config", "/v1/connect/intentions"];
 /// The other writes that are always the primary's. For tokens, the command decides.
 const SHARED: [&str; 3] = ["/v1/connect/ca/configuration", "/v1/acl/policy", "/v1/acl/role"];
@@ -37,7 +37,7 @@ fn is_write_among(route: &Route, prefixes: &[&str]) -> bool {
     !route.only_reads() && route.is_among(prefixes)
 }
 
-/// Where a call goes that this agent does not handle itself.
+/// Where a request goes that this agent does not handle itself.
 pub(crate) enum Destination {
     Datacenter(String),
     Primary,
@@ -45,14 +45,14 @@ pub(crate) enum Destination {
     Server,
 }
 
-/// The call as it is to be handled, if that differs.
+/// The request with the changes that federation needs; `None` if it needs none.
 pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
     let federation = federation(host)?;
     let named = options::remote_datacenter(host.facts(), call)?;
     if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
         return Some(Box::new(options::without_datacenter(call)));
     }
-    // The response will be edited.
+    // Addresses in the response will be translated, so it must not be compressed.
     (call.gzip && federation.translates()).then(|| Box::new(Call { gzip: false, ..call.clone() }))
 }
 
@@ -67,9 +67,9 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     }
     let remote = federated(host).and_then(|federation| {
         let crosses = route.served_by == ServedBy::Catalog || route.is_among(&[EVENTS]);
-        let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
-            .then(|| request.call.body_field("Datacenter"))
-            .flatten();
+        let is_named_in_body =
+            is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]);
+        let in_body = if is_named_in_body { request.call.body_field("Datacenter") } else { None };
         let name = in_body.or_else(|| named.map(str::to_owned))?;
         (crosses && !route.is_among(&EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
     });
@@ -78,7 +78,7 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     remote.or_else(|| to_primary.then_some(Destination::Primary))
 }
 
-/// Whether this server takes a call that an agent otherwise serves only for its own clients.
+/// Whether this server takes a request that an agent otherwise serves only for its own clients.
 pub(crate) fn accepts_forwarded<H: Host>(host: &H, route: &Route) -> bool {
     federated(host).is_some() && route.is_among(&[EVENTS, KEYRING])
 }
@@ -91,7 +91,7 @@ pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     servers(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
 }
 
-/// The servers for a client agent's call that names another datacenter, if any know one.
+/// The servers for a client agent's request that names another datacenter, if any know one.
 pub(crate) fn prefer_federated<H: Host>(host: &H, call: &Call) -> Option<Vec<SocketAddr>> {
     options::remote_datacenter(host.facts(), call)?;
     Some(federated_servers(host)).filter(|servers| !servers.is_empty())
@@ -103,13 +103,13 @@ pub(crate) async fn forward<H: Host>(
     destination: Destination,
 ) -> Attempt<Reply> {
     match destination {
-        Destination::Server => pass(host, request, federated_servers(host)).await,
+        Destination::Server => forward_to_any(host, request, federated_servers(host)).await,
         Destination::Datacenter(name) => Attempt::Done(send_call(host, request, &name, false).await),
         Destination::Primary => Attempt::Done(to_primary(host, request).await),
     }
 }
 
-/// The response to a call whose command only the primary may execute; `None` if it is executed here.
+/// The response to a request whose command only the primary may execute; `None` if it is executed here.
 pub(crate) async fn write_at_primary<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
@@ -120,7 +120,7 @@ pub(crate) async fn write_at_primary<H: Host>(
         return None;
     }
     Some(match command {
-        // Consul's words. The first token is made in the primary.
+        // Consul's message. The bootstrap token is created in the primary.
         Command::Acl(AclCommand::Bootstrap { .. }) => Reply::text(500, "ACL support disabled"),
         Command::Acl(AclCommand::Create(row)) if row.token().is_some_and(|token| !token.method.is_empty()) => {
             let remedy = "log in at the primary, or set the auth method's TokenLocality to local";
@@ -150,7 +150,7 @@ pub(crate) async fn get<H: Host>(host: &H, datacenter: &str, path: &str, timeout
     let response = send(host, datacenter, Operation::Read, message).await?;
     match rpc::decode_answered(&response).map_err(|error| WanError::Failed(error.to_string()))? {
         Answered::Reply(reply) => Ok(reply),
-        Answered::Unserved(why) => Err(why.into()),
+        Answered::Unserved(reason) => Err(reason.into()),
     }
 }
 
@@ -168,7 +168,9 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     call.agent.get_or_insert_with(|| facts.node_name.clone());
     let message = || {
         let mut call = Box::new(call.clone());
-        Wait::of(host, request).into_iter().for_each(|wait| wait.shorten(&mut call, host.now()));
+        if let Some(wait) = Wait::of(host, request) {
+            wait.shorten(&mut call, host.now());
+        }
         let budget_ms = budget_ms(host, request.remote_deadline(host));
         (Request::Call { call, budget_ms, shared }, Duration::from_millis(budget_ms))
     };
@@ -176,7 +178,7 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,
-        Ok(Answered::Unserved(why)) => given_up(why),
+        Ok(Answered::Unserved(reason)) => given_up(reason),
         Err(error @ WanError::Unreachable { .. }) => {
             Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
         }

@@ -1,4 +1,4 @@
-//! Parts of other datacenters' catalogs, and the failover of prepared queries, at a server.
+//! Rows of other datacenters, and the failover of prepared queries, at a server.
 
 use super::{federated, outgoing_token, send};
 use crate::acl::{May, digest};
@@ -27,7 +27,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(crate) struct Part {
     pub(crate) datacenter: String,
     pub(crate) rows: Filtered<Store>,
-    /// That of the state which they were read from.
+    /// The age of the state that they were read from.
     pub(crate) age: Duration,
 }
 
@@ -45,8 +45,8 @@ pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
     Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows), age })
 }
 
-/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
-/// other datacenters know. Not for calls, whose responses could reveal its secret.
+/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original,
+/// which other datacenters know. Not for HTTP requests, whose responses could reveal its secret.
 fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let view = host.view();
     let shared = host.speakers().tokens().dns;
@@ -60,7 +60,7 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     outgoing_token(host, if is_copy { shared.reveal() } else { secret })
 }
 
-/// A part of any datacenter's catalog.
+/// The rows of a scope in any datacenter.
 pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
     if datacenter == host.facts().config.datacenter {
         return own_part(host, &request).await;
@@ -87,20 +87,22 @@ async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>,
     if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok((view, age)) }
 }
 
-/// A part of this datacenter's catalog. For a prepared query that finds nothing, that of the datacenter it fails over to.
+/// The rows of a scope in this datacenter. For a prepared query that finds nothing, those of the datacenter it fails
+/// over to.
 pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
     let PartRequest { scope, token, max_age } = request;
     let (view, age) = view_within(host, *max_age).await?;
-    let may = authorize::reader(host, &view, scope, token).map_err(|error| WanError::Denied(error.to_string()))?;
+    let permissions = authorize::permissions_for_scope(host, &view, scope, token)
+        .map_err(|error| WanError::Denied(error.to_string()))?;
     let own = Part {
         datacenter: host.facts().config.datacenter.clone(),
-        rows: Filtered::rows(&view.store, scope, &may),
+        rows: Filtered::rows(&view.store, scope, &permissions),
         age,
     };
     let Scope::Prepared(name) = scope else { return Ok(own) };
     let execution = Execution { name: name.clone(), ..Execution::default() };
-    let Some(query) = query::failover(&view.store, &execution, &may) else { return Ok(own) };
-    let retains = finds_any(&view.store, &execution, &may);
+    let Some(query) = query::failover(&view.store, &execution, &permissions) else { return Ok(own) };
+    let retains = finds_any(&view.store, &execution, &permissions);
     drop(view);
     match fail_over(host, &execution, query, retains, token, *max_age).await.0 {
         // The decision to fail over is as old as this state.
@@ -145,13 +147,13 @@ fn candidates(failover: &Failover, by_distance: &[String]) -> Vec<String> {
     candidates
 }
 
-fn finds_any(store: &Store, execution: &Execution, may: &dyn lictor_catalog::Authorizer) -> bool {
-    query::execute(store, execution, may).is_some_and(|found| !found.instances.is_empty())
+fn finds_any(store: &Store, execution: &Execution, permissions: &dyn lictor_catalog::Authorizer) -> bool {
+    query::execute(store, execution, permissions).is_some_and(|found| !found.instances.is_empty())
 }
 
-/// The part of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any, it
-/// is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the error
-/// lists the datacenters that have not responded. It is empty if one has refused the token instead.
+/// The rows of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any,
+/// it is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the
+/// error lists the datacenters that have not responded. It is empty if one has refused the token instead.
 async fn fail_over<H: Host>(
     host: &H,
     execution: &Execution,
@@ -179,22 +181,26 @@ async fn fail_over<H: Host>(
         tried += 1;
         let deadline = host.now() + FAILOVER_TIMEOUT;
         let response = send(host, &datacenter, Operation::Read, || (request.clone(), deadline.since(host.now()))).await;
-        let part = response
-            .and_then(|response| decode(&response))
-            .inspect_err(|error| match error {
-                WanError::Denied(_) => is_denied = true,
-                _ => missing.push(datacenter),
-            })
-            .ok();
-        if part.as_ref().is_some_and(|part| query::finds_healthy(&part.rows, execution, &AllowAll)) {
-            return (Ok(part), tried);
+        let part = match response.and_then(|response| decode(&response)) {
+            Ok(part) => part,
+            Err(WanError::Denied(_)) => {
+                is_denied = true;
+                continue;
+            }
+            Err(_) => {
+                missing.push(datacenter);
+                continue;
+            }
+        };
+        if query::finds_healthy(&part.rows, execution, &AllowAll) {
+            return (Ok(Some(part)), tried);
         }
-        fallback = fallback.or_else(|| part.filter(|part| !retains && finds_any(&part.rows, execution, &AllowAll)));
+        if fallback.is_none() && !retains && finds_any(&part.rows, execution, &AllowAll) {
+            fallback = Some(part);
+        }
     }
-    (
-        if (is_denied || !missing.is_empty()) && !retains && fallback.is_none() { Err(missing) } else { Ok(fallback) },
-        tried,
-    )
+    let has_failed = (is_denied || !missing.is_empty()) && !retains && fallback.is_none();
+    (if has_failed { Err(missing) } else { Ok(fallback) }, tried)
 }
 
 /// The instances that another datacenter's prepared query selects here.
@@ -207,8 +213,8 @@ pub(crate) async fn serve_failover<H: Host>(
 ) -> Result<Part, WanError> {
     let (view, age) = view_within(host, max_age).await?;
     let caller = authorize::identify_here(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
-    let may: &May = &caller.may;
-    let rows = Filtered::part(view.store.part_for_query(name, query), may);
+    let permissions: &May = &caller.may;
+    let rows = Filtered::part(view.store.part_for_query(name, query), permissions);
     Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows, age })
 }
 

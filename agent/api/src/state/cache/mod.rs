@@ -1,5 +1,5 @@
-//! The client cache, which serves DNS, `?cached` and `?stale`, also while no server is reachable. It holds views (partial
-//! stores) of this and other datacenters for the DNS token, and responses for any token, within one budget.
+//! The client cache, which serves DNS, `?cached` and `?stale`, also while no server is reachable. It holds views
+//! (partial stores) of this and other datacenters for the DNS token, and responses for any token, within one budget.
 //!
 //! Each view has its own index, and its own time of the last confirmation by a leader. All content enters through
 //! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
@@ -40,7 +40,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use view::{CachedView, Replacement, Watch};
+use view::{CachedView, Replacement, Subscription, Watch};
 
 /// How often a view that is sorted by distance is sent again, since its version does not cover coordinates.
 const COORDINATES_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 const IDLE: Duration = Duration::from_secs(3600);
 /// How long a subscription may take to deliver this agent's own write.
 const OWN_WRITE_DELAY: Duration = Duration::from_secs(1);
-/// How old a state may be before clients are told, as in Consul.
+/// The age from which answers count as stale, as in Consul.
 pub const STALE: Duration = Duration::from_secs(5);
 
 /// The rows of a view, and the time since a leader last confirmed them.
@@ -64,7 +64,7 @@ pub struct CachedRows {
     pub version: u64,
 }
 
-/// See the module documentation.
+/// The contents of the client cache.
 #[derive(Debug, Default)]
 pub struct Entries {
     views: Table<Scope, CachedView>,
@@ -77,20 +77,21 @@ pub struct Entries {
     sorts_by_distance: bool,
     /// The number of evicted views that the server still watches.
     abandoned_watches: usize,
-    /// The number of wanted views.
-    wanted: usize,
+    /// The number of subscribed views.
+    subscribed_views: usize,
     /// Views that may need a watch.
     unwatched: BTreeSet<Scope>,
-    /// Whether all of them do, because a new subscription has started.
+    /// Whether all subscribed views need a watch, because a new subscription has started.
     resubscribe: bool,
     /// Whether no server is reachable, so that a fetch would only wait for its timeout.
     offline: bool,
     position: Position,
-    /// The highest index of a view that was dropped. A new view starts there, as it may be one of those.
-    floor: Index,
+    /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
+    evicted_index: Index,
     /// The secret of the token that all views are filtered for.
     token: String,
     token_expires_ms: Option<u64>,
+    /// When this agent last wrote to the catalog.
     own_write: Option<Instant>,
     last_request: u64,
     /// The server that is subscribed to.
@@ -98,7 +99,7 @@ pub struct Entries {
     /// Whether a view has shown the mesh's feature level.
     pub(crate) has_mesh: bool,
     /// Whether any rows have changed since the last save.
-    changed: bool,
+    has_unsaved_changes: bool,
 }
 
 pub(crate) fn row_count(store: &Store) -> usize {
@@ -109,27 +110,28 @@ pub(crate) fn row_count(store: &Store) -> usize {
 /// Reading.
 impl Entries {
     pub const fn is_empty(&self) -> bool {
-        self.wanted == 0
+        self.subscribed_views == 0
     }
 
     /// A view that can be served without a fetch.
     pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let own_write = self.recent_write(now);
-        let view = self.views.get_mut(scope).filter(|view| view.live || (self.offline && view.wanted))?;
+        let view = self.views.get_mut(scope).filter(|view| view.is_live() || (self.offline && view.is_subscribed()))?;
         view.used = now;
-        view.held(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
+        // After a write by this agent, only a view confirmed since then may be served.
+        view.cached_rows(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
     }
 
     /// A view as it was last known, for when no server responds.
     pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
-        let view = self.views.get_mut(scope).filter(|view| view.wanted)?;
+        let view = self.views.get_mut(scope).filter(|view| view.is_subscribed())?;
         view.used = now;
-        view.held(now)
+        view.cached_rows(now)
     }
 
     /// Any view, also one that is not subscribed to.
     pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<CachedRows> {
-        self.views.get(scope)?.held(now)
+        self.views.get(scope)?.cached_rows(now)
     }
 
     /// Whether a name is known to exist, or to have existed. Only then its view is served without servers.
@@ -137,7 +139,7 @@ impl Entries {
         self.views.get(scope).is_some_and(|view| view.has_existed)
     }
 
-    /// This agent has changed something in the catalog, and its clients may ask for it at once.
+    /// Notes a write by this agent, which its clients expect to read at once.
     pub const fn wrote(&mut self, now: Instant) {
         self.own_write = Some(now);
     }
@@ -201,28 +203,29 @@ impl Entries {
         if watched {
             view.watch = Watch::Closed;
         }
-        // A delta applies only to the version that its watch named.
-        if is_current(view.index)
-            && (watched || rows.as_ref().is_none_or(|(_, how)| matches!(how, Replacement::Whole { .. })))
-        {
+        let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
+        // Additions and deltas apply only to the version that their watch named.
+        let is_applicable = watched || is_whole || rows.is_none();
+        if is_current(view.index) && is_applicable {
             let before = view.version();
-            let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
             if view.replace_rows(rows) {
                 if is_whole {
-                    view.located = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
+                    view.coordinates_sent = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
                 }
                 view.index = stamp.index.unwrap_or(view.index);
                 view.confirmed = view.confirmed.max(confirmed);
-                view.live |= watched;
+                if watched {
+                    view.subscription = Subscription::Live;
+                }
             }
-            self.changed |= view.wanted && view.has_existed && view.version() != before;
-            if view.wanted {
+            self.has_unsaved_changes |= view.is_subscribed() && view.has_existed && view.version() != before;
+            if view.is_subscribed() {
                 self.unwatched.insert(scope.clone());
             }
         }
-        let held = view.held(Instant(request));
+        let cached = view.cached_rows(Instant(request));
         self.attach(scope, view);
-        held
+        cached
     }
 
     /// Whether a response is from rebuilt servers, which know no token until the backup is restored.
@@ -234,20 +237,23 @@ impl Entries {
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
         for (scope, view) in self.views.iter_mut() {
             match view.watch {
-                Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
+                Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_full_update => {
                     view.index = index.unwrap_or(view.index);
                     view.confirmed = view.confirmed.max(confirmed);
-                    view.live = true;
+                    view.subscription = Subscription::Live;
                 }
-                // Its last update was older than the view. A new watch at that time would have got the same one.
-                Watch::Closed if view.live => drop(self.unwatched.insert(scope.clone())),
+                // Its last update was older than the view, and was ignored. A watch at that time would have received
+                // the same update, so the next one has waited for this heartbeat.
+                Watch::Closed if view.is_live() => {
+                    self.unwatched.insert(scope.clone());
+                }
                 _ => {}
             }
         }
     }
 
-    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost its
-    /// servers stay until new servers respond with theirs.
+    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost
+    /// its servers stay until new servers respond with theirs.
     pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool, history: &ClusterHistory) {
         let cached = self.position.history.map(|cached| Lineage::of(cached.cluster));
         if cached.map_or(has_changed, |cached| cached != lineage && !history.has_lost(cached)) {
@@ -261,8 +267,12 @@ impl Entries {
         let views = std::mem::take(&mut self.views);
         self.forget();
         self.clear_responses();
-        for (scope, view) in views.iter().filter(|(_, view)| view.wanted) {
-            let new = CachedView { wanted: true, has_existed: view.has_existed, ..self.detach(scope, view.used) };
+        for (scope, view) in views.iter().filter(|(_, view)| view.is_subscribed()) {
+            let new = CachedView {
+                subscription: Subscription::Inactive,
+                has_existed: view.has_existed,
+                ..self.detach(scope, view.used)
+            };
             self.unwatched.insert(scope.clone());
             self.attach(scope.clone(), new);
         }
@@ -271,12 +281,12 @@ impl Entries {
     /// Drops all views.
     pub fn forget(&mut self) {
         self.views = Table::default();
-        self.changed |= !std::mem::take(&mut self.remote).is_empty();
+        self.has_unsaved_changes |= !std::mem::take(&mut self.remote).is_empty();
         self.fetches.service_names = None;
         self.unwatched.clear();
-        self.changed |= self.wanted > 0;
-        self.wanted = 0;
-        self.floor = self.position.index;
+        self.has_unsaved_changes |= self.subscribed_views > 0;
+        self.subscribed_views = 0;
+        self.evicted_index = self.position.index;
         self.token_expires_ms = None;
     }
 
@@ -291,9 +301,9 @@ impl Entries {
     /// Takes a view out of the cache and its totals, or starts a new one.
     fn detach(&mut self, scope: &Scope, now: Instant) -> CachedView {
         let Some(view) = self.views.remove(scope) else {
-            return CachedView { index: self.floor, used: now, ..CachedView::default() };
+            return CachedView { index: self.evicted_index, used: now, ..CachedView::default() };
         };
-        self.wanted -= usize::from(view.wanted);
+        self.subscribed_views -= usize::from(view.is_subscribed());
         view
     }
 
@@ -303,11 +313,11 @@ impl Entries {
             view.rows = None;
             view.watch = Watch::Refused;
         }
-        // A template matches any number of names.
+        // A template matches any number of names, so matching one does not prove that this name exists.
         let query = if let Scope::Prepared(name) = &scope { view.query(name) } else { None };
         let has_query = query.is_some_and(|query| query.template == Template::default());
         view.has_existed |= has_query || view.size() > 0;
-        self.wanted += usize::from(view.wanted);
+        self.subscribed_views += usize::from(view.is_subscribed());
         self.views.insert(scope, view);
         self.enforce_budget();
     }
@@ -315,8 +325,8 @@ impl Entries {
     fn evict(&mut self, scope: &Scope) {
         let view = self.detach(scope, Instant::default());
         self.unwatched.remove(scope);
-        self.floor = self.floor.max(view.index);
-        self.changed |= view.wanted && view.has_existed;
+        self.evicted_index = self.evicted_index.max(view.index);
+        self.has_unsaved_changes |= view.is_subscribed() && view.has_existed;
         self.abandoned_watches += usize::from(matches!(view.watch, Watch::Open(_)));
     }
 }
@@ -325,10 +335,14 @@ impl Entries {
 impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
     pub fn want(&mut self, scope: Scope, now: Instant) {
-        let view = self.detach(&scope, now);
-        self.changed |= !view.wanted && view.has_existed;
+        let mut view = self.detach(&scope, now);
+        if !view.is_subscribed() {
+            view.subscription = Subscription::Inactive;
+            self.has_unsaved_changes |= view.has_existed;
+        }
+        view.used = now;
         self.unwatched.insert(scope.clone());
-        self.attach(scope, CachedView { wanted: true, used: now, ..view });
+        self.attach(scope, view);
     }
 
     /// Starts a new subscription, in which no view is watched yet.
@@ -337,7 +351,7 @@ impl Entries {
         self.abandoned_watches = 0;
     }
 
-    /// A watch cannot be cancelled, but ends with its subscription.
+    /// Whether to reconnect: the watches of evicted views cannot be cancelled, and end only with their subscription.
     pub(crate) const fn has_many_abandoned_watches(&self) -> bool {
         self.abandoned_watches > MISSING_BUDGET.entries
     }
@@ -352,12 +366,12 @@ impl Entries {
         for (scope, view) in self.views.iter_mut() {
             let interval = || COORDINATES_INTERVAL + COORDINATES_INTERVAL_PER_ROW * view.size() as u32;
             if matches!(view.watch, Watch::Open(_))
-                && !view.needs_whole
+                && !view.needs_full_update
                 && now.since(view.used) < COORDINATES_IDLE
                 && view.is_sorted(scope, self.sorts_by_distance)
-                && view.located.is_none_or(|located| now.since(located) >= interval())
+                && view.coordinates_sent.is_none_or(|coordinates_sent| now.since(coordinates_sent) >= interval())
             {
-                view.needs_whole = true;
+                view.needs_full_update = true;
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
@@ -370,14 +384,16 @@ impl Entries {
 
     /// No server offers subscriptions, so every query needs a fetch.
     pub fn follow_none(&mut self) {
-        self.views.iter_mut().for_each(|(_, view)| view.live = false);
+        for (_, view) in self.views.iter_mut() {
+            view.deactivate();
+        }
     }
 
     /// The current server does not watch this view.
     pub fn refused(&mut self, scope: &Scope) {
         if let Some(view) = self.views.get_mut(scope) {
             view.watch = Watch::Refused;
-            view.live = false;
+            view.deactivate();
         }
     }
 
@@ -390,7 +406,7 @@ impl Entries {
     /// The watches to send. Each is returned once.
     pub(crate) fn watches(&mut self, now: Instant) -> Vec<Request> {
         if std::mem::take(&mut self.resubscribe) {
-            for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.wanted) {
+            for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.is_subscribed()) {
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
@@ -401,14 +417,16 @@ impl Entries {
     fn watch(&mut self, scope: Scope, now: Instant) -> Option<Request> {
         let sent = self.next_request(now);
         let view = self.views.get_mut(&scope).filter(|view| view.watch == Watch::Closed)?;
-        // The owner of an address depends on every node and service.
+        // Reverse look-ups are not watched: the owner of an address depends on every node and service.
         if matches!(scope, Scope::Address(_)) || now.since(view.used) > IDLE {
-            view.live = false;
+            view.deactivate();
             return None;
         }
         view.watch = Watch::Open(sent);
-        view.live |= view.confirmed.age(now) < STALE;
-        let known = view.version().filter(|_| !view.needs_whole).map(|version| (version, view.last_change));
+        if view.confirmed.age(now) < STALE {
+            view.subscription = Subscription::Live;
+        }
+        let known = view.version().filter(|_| !view.needs_full_update).map(|version| (version, view.last_change));
         Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }
 }

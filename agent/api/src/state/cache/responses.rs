@@ -44,7 +44,9 @@ impl ReadKey {
     /// A `?cached` read with this key.
     pub(crate) fn call(&self) -> Call {
         let mut params = Params::default();
-        self.params.iter().for_each(|(name, value)| params.push(name, value));
+        for (name, value) in &self.params {
+            params.push(name, value);
+        }
         params.push("cached", "");
         Call {
             token: self.token.clone(),
@@ -63,7 +65,7 @@ impl ReadKey {
 #[derive(Debug)]
 pub(crate) struct CachedResponse {
     reply: Reply,
-    /// Those of the token when it arrived. It is not served once they are known to differ.
+    /// The token's permissions when the response arrived. It is not served once they are known to differ.
     permissions: May,
     confirmed: Confirmation,
     /// As `confirmed`, counted from the start of a blocking query: its response may have been delayed.
@@ -71,7 +73,7 @@ pub(crate) struct CachedResponse {
     received: Instant,
     used: Instant,
     /// Whether a read has asked to keep it current before.
-    was_wanted: bool,
+    was_requested: bool,
     key_bytes: usize,
 }
 
@@ -92,7 +94,7 @@ impl CachedResponse {
             surely_confirmed: Confirmation::new(*evaluated.start(), age),
             received: now,
             used: now,
-            was_wanted: false,
+            was_requested: false,
             key_bytes: 0,
         })
     }
@@ -147,11 +149,15 @@ impl Entries {
 
     /// Caches a response unless there is a newer one. `None` removes it.
     pub(crate) fn admit_response(&mut self, key: &ReadKey, response: Option<CachedResponse>) {
-        let Some(response) = response else { return drop(self.responses.remove(key)) };
+        let Some(response) = response else {
+            self.responses.remove(key);
+            return;
+        };
         let old = self.responses.get(key);
         if old.is_none_or(|old| response.replaces(old)) {
-            let CachedResponse { used, was_wanted, .. } = *old.unwrap_or(&response);
-            self.responses.insert(key.clone(), CachedResponse { used, was_wanted, key_bytes: key.bytes(), ..response });
+            let CachedResponse { used, was_requested, .. } = *old.unwrap_or(&response);
+            self.responses
+                .insert(key.clone(), CachedResponse { used, was_requested, key_bytes: key.bytes(), ..response });
             self.enforce_budget();
         }
     }
@@ -162,7 +168,9 @@ impl Entries {
 
     pub(crate) fn remove_responses(&mut self, is_gone: impl Fn(&str) -> bool) {
         let keys: Vec<_> = self.responses.keys().filter(|key| is_gone(&key.token)).cloned().collect();
-        keys.iter().for_each(|key| drop(self.responses.remove(key)));
+        for key in &keys {
+            self.responses.remove(key);
+        }
     }
 
     pub(crate) fn refresh(&self, key: &ReadKey) -> Option<Refresh> {
@@ -173,8 +181,9 @@ impl Entries {
         let Some(response) = self.responses.get_mut(key) else { return };
         response.used = now;
         let Refreshes { states, new, signal } = &mut self.refreshes;
-        // Random names leave room for real ones. They are rarely repeated, but not always missing: any name has a chain.
-        let limit = match (std::mem::replace(&mut response.was_wanted, true), response.is_missing()) {
+        // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
+        // name: any name has a discovery chain, so random ones are not always missing.
+        let limit = match (std::mem::replace(&mut response.was_requested, true), response.is_missing()) {
             (true, false) => REFRESHES_MAX,
             (true, true) => REFRESHES_MAX / 2,
             (false, _) => REFRESHES_MAX / 4,
