@@ -9,21 +9,19 @@ use crate::http::route::{Body, Route, ServedBy};
 use lictor_catalog::acl::Resource::Operator;
 use lictor_core::upgrade::{UpgradeOrder, UpgradeStatus};
 
-pub(super) const STATUS: Route = get("/v1/operator/upgrade", Read(Operator), ServedBy::Catalog, |context, call, _| {
-    upgrade(context, call, UpgradeOrder::Status)
-})
-.says("The feature level, and which releases can still run", &[param::ANYONE], one::<UpgradeStatus>());
-
-pub(super) const HOLD: Route =
+pub(super) const ROUTES: &[Route] = &[
+    get("/v1/operator/upgrade", Read(Operator), ServedBy::Catalog, |context, call, _| {
+        upgrade(context, call, UpgradeOrder::Status)
+    })
+    .says("The feature level, and which releases can still run", &[param::ANYONE], one::<UpgradeStatus>()),
     change(Method::Put, "/v1/operator/upgrade/hold", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Hold)
     })
     .says("Keeps the feature level until the upgrade is finished by hand", &[param::HERE], one::<UpgradeStatus>())
-    .or(&[words(500, "A server has not confirmed it.")]);
-
-pub(super) const FINISH: Route =
+    .or(&[words(500, "A server has not confirmed it.")]),
     change(Method::Put, "/v1/operator/upgrade/finish", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Finish)
     })
     .says("Raises the feature level now, which ends the way back", &[param::HERE], one::<UpgradeStatus>())
-    .or(&[words(500, "A server is not upgraded.")]);
+    .or(&[words(500, "A server is not upgraded.")]),
+];

@@ -1,0 +1,64 @@
+//! Bodies of `/v1/connect/...` and `/v1/agent/connect/...`.
+
+use super::common::{Octets, Pairs, Returned, Span};
+use schemars::JsonSchema;
+use serde_json::json;
+
+/// The settings of certificates. Absent ones get their defaults.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase", deny_unknown_fields)]
+#[schemars(example = json!({"Provider": "consul", "Config": {"LeafCertTTL": "72h"}}))]
+pub struct CertificateSettings {
+    provider: Provider,
+    config: Option<CertificateSpans>,
+    /// No effect.
+    state: Option<Pairs>,
+    /// A new root is not signed by the old one, so proxies refuse each other until all have it.
+    force_without_cross_signing: Option<bool>,
+    #[schemars(flatten)]
+    returned: Returned,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum Provider {
+    Consul,
+}
+
+#[derive(JsonSchema)]
+struct CertificateSpans {
+    #[schemars(rename = "LeafCertTTL")]
+    leaf: Option<Span>,
+    #[schemars(rename = "IntermediateCertTTL")]
+    intermediate: Option<Span>,
+    #[schemars(rename = "RootCertTTL")]
+    root: Option<Span>,
+    /// `ec` or `rsa`. Another type or size than the root's replaces it.
+    #[schemars(rename = "PrivateKeyType")]
+    key_type: Option<String>,
+    #[schemars(rename = "PrivateKeyBits")]
+    key_bits: Option<u32>,
+}
+
+/// A connection between two services.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase", deny_unknown_fields)]
+#[schemars(example = json!({"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/api"}))]
+pub struct Connection {
+    #[schemars(length(min = 1))]
+    target: String,
+    #[schemars(rename = "ClientCertURI")]
+    client_cert_uri: String,
+    /// No effect.
+    client_cert_serial: Option<String>,
+}
+
+/// A public key, and the service whose certificate is to be signed.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+pub struct SigningRequest {
+    #[schemars(length(min = 1, max = 255))]
+    service: String,
+    /// An uncompressed point on P-256.
+    public_key: Octets,
+}

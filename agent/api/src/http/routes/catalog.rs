@@ -1,0 +1,88 @@
+//! The routes of the catalog and of network coordinates.
+
+use super::entries::{change, get};
+use super::responses::{ABSENT, SENSELESS, TRUE};
+use crate::call::Method;
+use crate::http::openapi::mesh::Document;
+use crate::http::openapi::{body, json, list, one, param};
+use crate::http::route::Permission::{Filtered, Open, Read};
+use crate::http::route::ServedBy::Catalog;
+use crate::http::route::{Body, Route};
+use crate::http::wire::{CatalogService, NodeList, NodeMap, WireNode, WirePlace};
+use crate::http::{catalog, coordinate, mesh};
+use lictor_catalog::acl::Resource;
+use std::collections::BTreeMap;
+
+pub(super) const READS: &[Route] = &[
+    get("/v1/catalog/datacenters", Open, Catalog, catalog::datacenters).says(
+        "The datacenters that are known",
+        &[],
+        list::<String>(),
+    ),
+    get("/v1/catalog/nodes", Filtered, Catalog, catalog::nodes).says(
+        "All nodes",
+        &[param::READ, param::FILTER, param::NEAR, param::META],
+        list::<WireNode<'_>>(),
+    ),
+    get("/v1/catalog/node/{node}", Filtered, Catalog, catalog::node).says(
+        "A node and its services by id; `null` when there is none",
+        &[param::READ, param::FILTER],
+        one::<Option<NodeMap<'_>>>(),
+    ),
+    get("/v1/catalog/node-services/{node}", Filtered, Catalog, catalog::node_services).says(
+        "A node and its services in a list",
+        &[param::READ, param::FILTER],
+        one::<NodeList<'_>>(),
+    ),
+    get("/v1/catalog/services", Filtered, Catalog, catalog::services).says(
+        "The names of all services, with all tags of their instances",
+        &[param::READ, param::FILTER, param::META],
+        one::<BTreeMap<String, Vec<String>>>(),
+    ),
+    get("/v1/catalog/service/{service}", Filtered, Catalog, catalog::service).says(
+        "The instances of a service, each with its node",
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG],
+        list::<CatalogService<'_>>(),
+    ),
+    get("/v1/catalog/connect/{service}", Filtered, Catalog, catalog::native).says(
+        "The proxies, native instances and terminating gateways of a service, each with its node",
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG],
+        list::<CatalogService<'_>>(),
+    ),
+    get("/v1/catalog/gateway-services/{service}", Read(Resource::Service), Catalog, mesh::of_gateway).says(
+        "The services behind a gateway",
+        &[param::READ],
+        list::<Document>(),
+    ),
+];
+
+pub(super) const WRITES: &[Route] = &[
+    change(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
+        .says("Registers a node, a service on it and checks", &[param::HERE], TRUE)
+        .reads(json::<body::Registration>())
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
+        .says("Removes a service, a check or a whole node from the catalog", &[param::HERE], TRUE)
+        .reads(json::<body::Deregistration>())
+        .or(&[SENSELESS]),
+];
+
+pub(super) const COORDINATES: &[Route] = &[
+    get("/v1/coordinate/datacenters", Open, Catalog, coordinate::datacenters).says(
+        "The coordinates of the servers",
+        &[],
+        list::<coordinate::Datacenter<'_>>(),
+    ),
+    get("/v1/coordinate/nodes", Filtered, Catalog, coordinate::nodes).says(
+        "The coordinates of all nodes",
+        &[param::READ, param::SEGMENT],
+        list::<WirePlace<'_>>(),
+    ),
+    get("/v1/coordinate/node/{node}", Filtered, Catalog, coordinate::node)
+        .says("The coordinate of a node", &[param::READ, param::SEGMENT], list::<WirePlace<'_>>())
+        .or(&[ABSENT]),
+    change(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
+        .says("Sets the coordinate of a node", &[param::HERE], &[])
+        .reads(json::<body::CoordinateUpdate>())
+        .or(&[SENSELESS]),
+];

@@ -1,0 +1,27 @@
+//! The routes of user events and of `/v1/watch`.
+
+use super::entries::{get, put};
+use crate::http::openapi::{BYTES, EVENTS, list, one, param, words};
+use crate::http::route::Permission::{Filtered, Write};
+use crate::http::route::ServedBy::Agent;
+use crate::http::route::{Body, Route};
+use crate::http::wire::WireEvent;
+use crate::http::{event, watch};
+use lictor_catalog::acl::Resource;
+
+pub(super) const ROUTES: &[Route] = &[
+    put("/v1/event/fire/{name}", Write(Resource::Event), Body::Payload, event::fire)
+        .says("Fires a user event; the body is its payload", &[param::EVENT], one::<WireEvent<'_>>())
+        .may_read(BYTES)
+        .or(&[words(500, "It is too large for gossip, or the agent is leaving.")]),
+    get("/v1/event/list", Filtered, Agent, event::list).says(
+        "The events that this agent has received, the oldest first",
+        &[param::EVENTS, param::BLOCK],
+        list::<WireEvent<'_>>(),
+    ),
+    get("/v1/watch", Filtered, Agent, watch::stream).says(
+        "One stream for many watches, which refuses parameters that it does not know; an addition to Consul's API",
+        &[param::WATCH, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+        &[EVENTS],
+    ),
+];

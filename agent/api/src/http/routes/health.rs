@@ -1,0 +1,63 @@
+//! The routes of health and of recent changes.
+
+use super::entries::get;
+use crate::http::openapi::{list, param};
+use crate::http::route::Permission::{Filtered, ReadTersely};
+use crate::http::route::Route;
+use crate::http::route::ServedBy::Catalog;
+use crate::http::wire::{HealthEntry, WireChange, WireCheck, WireStanding, WireTrouble};
+use crate::http::{changes, health, mesh};
+use lictor_catalog::acl::Resource;
+
+pub(super) const ROUTES: &[Route] = &[
+    get("/v1/health/service/{service}", Filtered, Catalog, health::service).says(
+        "The instances of a service, each with its node and its checks",
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+        list::<HealthEntry<'_>>(),
+    ),
+    get("/v1/health/connect/{service}", ReadTersely(Resource::Service), Catalog, health::native).says(
+        "The proxies, native instances and terminating gateways of a service, each with its node and its checks",
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+        list::<HealthEntry<'_>>(),
+    ),
+    get("/v1/health/ingress/{service}", ReadTersely(Resource::Service), Catalog, mesh::ingress).says(
+        "The ingress gateways of a service, each with its node and its checks",
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+        list::<HealthEntry<'_>>(),
+    ),
+    get("/v1/health/node/{node}", Filtered, Catalog, health::node).says(
+        "The checks of a node and of all that is on it",
+        &[param::READ, param::FILTER, param::NEAR],
+        list::<WireCheck<'_>>(),
+    ),
+    get("/v1/health/checks/{service}", Filtered, Catalog, health::checks).says(
+        "The checks of a service",
+        &[param::READ, param::FILTER, param::NEAR, param::META],
+        list::<WireCheck<'_>>(),
+    ),
+    get("/v1/health/state/{state}", Filtered, Catalog, health::state).says(
+        "The checks in a state",
+        &[param::READ, param::FILTER, param::NEAR, param::META],
+        list::<WireCheck<'_>>(),
+    ),
+    get("/v1/health/services", Filtered, Catalog, health::services).says(
+        "All instances of all services, each with the reason for its status; an addition to Consul's API",
+        &[param::READ, param::FILTER, param::PASSING, param::PAST, param::PARTIAL],
+        list::<WireStanding<'_>>(),
+    ),
+    get("/v1/health/troubles", Filtered, Catalog, health::troubles).says(
+        "What is wrong, one entry for each cause, the worst first; an addition to Consul's API",
+        &[param::READ],
+        list::<WireTrouble>(),
+    ),
+    get("/v1/health/votes", Filtered, Catalog, health::votes).says(
+        "The checks that monitors run, with their votes; an addition to Consul's API",
+        &[param::HERE, param::TARGETS],
+        list::<crate::http::wire::votes::WirePoll>(),
+    ),
+    get("/v1/changes", Filtered, Catalog, changes::list).says(
+        "Recent changes, the newest first; an addition to Consul's API",
+        &[param::READ, param::CHANGES],
+        list::<WireChange<'_>>(),
+    ),
+];

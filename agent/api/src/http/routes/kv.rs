@@ -1,0 +1,70 @@
+//! The routes of keys, locks, sessions and transactions.
+
+use super::entries::{change, get};
+use super::responses::{ABSENT, SENSELESS, STALE_SEQUENCER, TRUE, UNDONE};
+use crate::call::Method;
+use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
+use crate::http::route::Permission::Filtered;
+use crate::http::route::ServedBy::Catalog;
+use crate::http::route::{Body, Route};
+use crate::http::wire::{WireId, WireSequencer, WireSession, WireTxn};
+use crate::http::{kv, lock, session, txn};
+
+pub(super) const KEYS: &[Route] = &[
+    get("/v1/kv/{key}", Filtered, Catalog, kv::get)
+        .says("A key, or all keys with this prefix", &[param::READ, param::KEYS], &[json::<body::Keys<'_>>(), TEXT])
+        .or(&[ABSENT]),
+    change(Method::Put, "/v1/kv/{key}", Filtered, Body::KvValue, kv::put)
+        .says(
+            "Writes a key, and acquires or releases its lock; `false` if a condition is not met",
+            &[param::KEY_PUT],
+            one::<body::Written>(),
+        )
+        .may_read(BYTES)
+        .or(&[STALE_SEQUENCER, SENSELESS]),
+    change(Method::Delete, "/v1/kv/{key}", Filtered, Body::None, kv::delete)
+        .says("Deletes a key, or all keys with this prefix", &[param::KEY_DELETE], TRUE)
+        .or(&[STALE_SEQUENCER]),
+    get("/v1/lock/sequencer/{key}", Filtered, Catalog, lock::sequencer)
+        .says(
+            "The sequencer of the lock on a key, which proves that the lock is held; an addition to Consul's API",
+            &[param::READ],
+            one::<WireSequencer<'_>>(),
+        )
+        .or(&[ABSENT]),
+];
+
+pub(super) const SESSIONS: &[Route] = &[
+    change(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
+        .says("Creates a session, which can hold locks", &[param::HERE], one::<WireId>())
+        .may_read(json::<Option<body::SessionRequest>>())
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
+        "Ends a session; also succeeds for an unknown one",
+        &[param::HERE],
+        TRUE,
+    ),
+    change(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
+        .says("Renews a session for its TTL", &[param::HERE], list::<WireSession<'_>>())
+        .or(&[ABSENT]),
+    get("/v1/session/info/{session}", Filtered, Catalog, session::info).says(
+        "A session, in a list that is empty when there is none",
+        &[param::READ],
+        list::<WireSession<'_>>(),
+    ),
+    get("/v1/session/node/{node}", Filtered, Catalog, session::of_node).says(
+        "The sessions of a node",
+        &[param::READ],
+        list::<WireSession<'_>>(),
+    ),
+    get("/v1/session/list", Filtered, Catalog, session::list).says(
+        "All sessions",
+        &[param::READ],
+        list::<WireSession<'_>>(),
+    ),
+];
+
+pub(super) const TRANSACTIONS: &[Route] = &[change(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
+    .says("Applies several operations, all or none", &[param::FRESH, param::FENCE], one::<WireTxn<'_>>())
+    .reads(json::<Vec<body::Operation>>())
+    .or(&[UNDONE])];

@@ -1,0 +1,113 @@
+//! The routes of the service mesh: config entries, intentions and the CA.
+
+use super::entries::{change, get};
+use super::responses::{ABSENT, NONE, SENSELESS, TRUE, UNSET};
+use crate::call::Method;
+use crate::http::mesh::intentions;
+use crate::http::openapi::mesh::{
+    ChainOverrides, ConfigEntries, ConfigEntry, DiscoveryChain, Document, EntryDeletion, Intention,
+};
+use crate::http::openapi::{PEM, body, json, list, one, param};
+use crate::http::route::Permission::{Filtered, Open, Read, Write};
+use crate::http::route::ServedBy::Catalog;
+use crate::http::route::{Body, Route};
+use crate::http::wire::{Allowed, Leaf, WireConfiguration, WireId, WireRoots};
+use crate::http::{connect, mesh};
+use lictor_catalog::acl::Resource;
+use std::collections::BTreeMap;
+
+pub(super) const CONFIG: &[Route] = &[
+    get("/v1/discovery-chain/{service}", Read(Resource::Service), Catalog, mesh::chain).says(
+        "The routers, splitters and resolvers through which a service is reached",
+        &[param::READ, param::CHAIN],
+        one::<DiscoveryChain>(),
+    ),
+    change(Method::Post, "/v1/discovery-chain/{service}", Read(Resource::Service), Body::Json, mesh::chain)
+        .says("The same, with the settings of one upstream", &[param::READ, param::CHAIN], one::<DiscoveryChain>())
+        .reads(json::<ChainOverrides>()),
+    change(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
+        .says("Creates or replaces a config entry", &[param::HERE, param::ENTRY_CAS], TRUE)
+        .reads(json::<ConfigEntry>())
+        .or(&[SENSELESS]),
+    get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
+        .says("One config entry, those of a kind, or all", &[param::READ, param::FILTER], one::<ConfigEntries>())
+        .or(&[ABSENT, SENSELESS]),
+    change(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
+        .says("Deletes a config entry", &[param::HERE, param::ENTRY_CAS], one::<EntryDeletion>())
+        .or(&[ABSENT, SENSELESS]),
+    get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
+        "All intentions, the highest precedence first",
+        &[param::READ, param::FILTER],
+        list::<Document>(),
+    ),
+    change(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
+        .says("Creates an intention with an ID", &[param::HERE], one::<WireId>())
+        .reads(json::<Intention>())
+        .or(&[SENSELESS]),
+    get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
+        .says("The intention with exactly these names", &[param::READ, param::MAY_CONNECT], one::<Document>())
+        .or(&[ABSENT, UNSET]),
+    change(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
+        .says("Creates or replaces an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
+        .reads(json::<Intention>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
+        .says("Deletes an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
+        .or(&[UNSET]),
+    get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
+        .says(
+            "The intentions that apply to services",
+            &[param::READ, param::MATCH],
+            one::<BTreeMap<String, Vec<Document>>>(),
+        )
+        .or(&[UNSET]),
+    get("/v1/connect/intentions/check", Filtered, Catalog, intentions::check)
+        .says("Whether a service may connect to another", &[param::READ, param::MAY_CONNECT], one::<Allowed>())
+        .or(&[UNSET]),
+    get("/v1/connect/intentions/{intention}", Filtered, Catalog, intentions::get_by_id)
+        .says("The intention with this ID", &[param::READ], one::<Document>())
+        .or(&[ABSENT]),
+    change(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
+        .says("Replaces the intention with this ID", &[param::HERE], one::<WireId>())
+        .reads(json::<Intention>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
+        .says("Deletes the intention with this ID", &[param::HERE], TRUE)
+        .or(&[SENSELESS]),
+    get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(
+        "What an agent merges into the proxies of a service",
+        &[param::READ, param::UPSTREAMS],
+        one::<Document>(),
+    ),
+    get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none).says(
+        "The clusters that are peers: none",
+        &[param::READ],
+        NONE,
+    ),
+];
+
+pub(super) const CA: &[Route] = &[
+    get("/v1/connect/ca/roots", Open, Catalog, connect::roots).says(
+        "The roots that sign, or have signed, certificates of services",
+        &[param::READ, param::PEM],
+        &[json::<WireRoots>(), PEM],
+    ),
+    get("/v1/connect/ca/configuration", Write(Resource::Operator), Catalog, connect::configuration).says(
+        "The settings of the CA, without a private key",
+        &[param::READ],
+        one::<WireConfiguration>(),
+    ),
+    change(
+        Method::Put,
+        "/v1/connect/ca/configuration",
+        Write(Resource::Operator),
+        Body::Json,
+        connect::set_configuration,
+    )
+    .says("Replaces the settings of the CA, and its root if they name another one", &[param::HERE], &[])
+    .reads(json::<body::CertificateSettings>())
+    .or(&[SENSELESS]),
+    change(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
+        .says("Signs a certificate of a service, on behalf of an agent", &[], one::<Leaf>())
+        .reads(json::<body::SigningRequest>()),
+];

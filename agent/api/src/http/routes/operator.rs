@@ -1,0 +1,169 @@
+//! The routes for operators: snapshots, status, consensus, gossip keys, replication and the bridge.
+
+use super::entries::{change, change_key, get, put};
+use super::responses::{NOT_REKEYED, OFF, SENSELESS, TRUE};
+use crate::call::Method;
+use crate::http::openapi::{ARCHIVE, body, json, list, one, param, shape, words};
+use crate::http::route::Permission::{Filtered, Open, Read, Write};
+use crate::http::route::ServedBy::{Agent, Catalog};
+use crate::http::route::{Body, Route};
+use crate::http::wire::Told;
+use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
+use lictor_catalog::acl::Resource;
+use lictor_core::order::Prospect;
+
+pub(super) const CLUSTER: &[Route] = &[
+    get("/v1/snapshot", Write(Resource::Acl), Agent, snapshot::save).says(
+        "The whole catalog as an archive",
+        &[param::BACKUP],
+        &[ARCHIVE],
+    ),
+    put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
+        .says(
+            "Replaces the catalog by an archive; for one of Consul, responds with what was skipped",
+            &[param::BACKUP],
+            &[],
+        )
+        .reads(ARCHIVE)
+        .or(&[words(500, "The archive is damaged, or no archive; nothing was changed.")]),
+    get("/v1/status/leader", Open, Catalog, status::leader).says(
+        "The address of the leader; empty when there is none",
+        &[param::HERE],
+        one::<String>(),
+    ),
+    get("/v1/status/servers", Filtered, Catalog, servers::list).says(
+        "The leader and the state of each server, also without a leader; an addition to Consul's API",
+        &[param::ANYONE],
+        one::<servers::Servers<'_>>(),
+    ),
+    get("/v1/status/peers", Open, Catalog, status::peers).says(
+        "The addresses of all servers",
+        &[param::HERE],
+        list::<String>(),
+    ),
+    get("/v1/operator/raft/configuration", Read(Resource::Operator), Catalog, operator::raft_configuration).says(
+        "The servers of the cluster, as in the Raft configuration",
+        &[param::ANYONE],
+        one::<operator::Configuration<'_>>(),
+    ),
+    change(Method::Delete, "/v1/operator/raft/peer", Write(Resource::Operator), Body::None, operator::remove_peer)
+        .says("Removes a server from the cluster", &[param::PEER], &[])
+        .or(&[words(500, "There is no such server, or it cannot be removed.")]),
+    change(
+        Method::Post,
+        "/v1/operator/raft/transfer-leader",
+        Write(Resource::Operator),
+        Body::None,
+        operator::transfer_leader,
+    )
+    .says("Transfers leadership to another server", &[param::SUCCESSOR], one::<body::Success>())
+    .or(&[words(500, "No other server can take it.")]),
+    change(
+        Method::Put,
+        "/v1/operator/raft/transfer-leader",
+        Write(Resource::Operator),
+        Body::None,
+        operator::transfer_leader,
+    )
+    .says("Transfers leadership to another server", &[param::SUCCESSOR], one::<body::Success>())
+    .or(&[words(500, "No other server can take it.")]),
+    get("/v1/operator/keyring", Read(Resource::Keyring), Agent, keyring::list)
+        .says(
+            "The gossip keys, and how many members have them",
+            &[param::KEYRING, param::POOLS],
+            list::<keyring::Ring>(),
+        )
+        .or(&[NOT_REKEYED]),
+    change_key(Method::Post)
+        .says("Installs a gossip key on all members", &[param::KEYRING], &[])
+        .reads(json::<body::GossipKey>())
+        .or(&[NOT_REKEYED]),
+    change_key(Method::Put)
+        .says("Encrypts gossip with an installed key from now on", &[param::KEYRING], &[])
+        .reads(json::<body::GossipKey>())
+        .or(&[NOT_REKEYED]),
+    change_key(Method::Delete)
+        .says("Removes a gossip key from all members", &[param::KEYRING], &[])
+        .reads(json::<body::GossipKey>())
+        .or(&[NOT_REKEYED]),
+    get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration).says(
+        "The settings of autopilot",
+        &[param::ANYONE],
+        one::<autopilot::Configuration<'_>>(),
+    ),
+    change(
+        Method::Put,
+        "/v1/operator/autopilot/configuration",
+        Write(Resource::Operator),
+        Body::Json,
+        autopilot::set_configuration,
+    )
+    .says("Changes the settings of autopilot", &[param::SETTINGS], TRUE)
+    .reads(json::<Option<body::AutopilotSettings>>()),
+    get("/v1/operator/autopilot/health", Read(Resource::Operator), Catalog, autopilot::health)
+        .says("The health of each server", &[param::ANYONE], one::<autopilot::HealthReport<'_>>())
+        .or(&[shape::<autopilot::HealthReport<'_>>(429, "Some servers are not healthy.")]),
+    get("/v1/operator/autopilot/state", Read(Resource::Operator), Catalog, autopilot::state).says(
+        "The state of each server, as the leader knows it",
+        &[param::ANYONE],
+        one::<autopilot::StateReport<'_>>(),
+    ),
+    get("/v1/operator/usage", Read(Resource::Operator), Catalog, usage::usage).says(
+        "The number of nodes, services and instances in the catalog",
+        &[param::ANYONE, param::GLOBAL],
+        one::<Told<usage::Report<'_>>>(),
+    ),
+];
+
+pub(super) const RECOVERY: &[Route] = &[
+    get("/v1/operator/raft/recover", Read(Resource::Operator), Agent, operator::recover)
+        .says(
+            "What recovering from the loss of most servers would do here; an addition to Consul's API",
+            &[],
+            one::<Prospect>(),
+        )
+        .or(&[words(409, "There is nothing to recover, or not here.")]),
+    put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
+        .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<Prospect>())
+        .or(&[words(409, "There is nothing to recover, or not here, or the confirmation does not match.")]),
+];
+
+pub(super) const REPLICATION: &[Route] = &[
+    get("/v1/acl/replication", Open, Catalog, acl::replication)
+        .says("The progress of replication from the primary", &[param::HERE], one::<wan::Replication<'_>>())
+        .or(&[OFF]),
+    get("/v1/operator/replication", Read(Resource::Operator), Catalog, wan::replication)
+        .says(
+            "The same with or without ACLs; an addition to Consul's API",
+            &[param::HERE],
+            one::<wan::Replication<'_>>(),
+        )
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::start_replication)
+        .says("Starts replication, which deletes the `Conflicts`; an addition to Consul's API", &[param::HERE], &[])
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
+        .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[param::HERE], &[])
+        .or(&[SENSELESS]),
+];
+
+pub(super) const BRIDGE: &[Route] = &[
+    get("/v1/operator/bridge", Read(Resource::Operator), Catalog, bridge::at_leader).says(
+        "The state of a move from Consul; an addition to Consul's API",
+        &[param::HERE],
+        one::<bridge::Status>(),
+    ),
+    change(Method::Put, "/v1/operator/bridge", Write(Resource::Acl), Body::Json, bridge::at_leader)
+        .says("Starts the bridge to Consul, or replaces its connection", &[param::HERE], &[])
+        .reads(json::<bridge::Connection>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/operator/bridge", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .says("Stops the bridge, which then removes its mirrors", &[param::HERE], &[])
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .says("Lets the bridge remove most mirrors once", &[param::HERE], &[])
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .says("Begins to import the data that has its home in Consul", &[param::HERE], &[])
+        .or(&[SENSELESS]),
+];

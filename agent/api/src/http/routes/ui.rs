@@ -1,0 +1,54 @@
+//! The routes below `/v1/internal/ui`.
+
+use super::entries::get;
+use super::responses::{ABSENT, NONE};
+use crate::http::openapi::mesh::Document;
+use crate::http::openapi::{list, one, param};
+use crate::http::route::Permission::{Filtered, Read};
+use crate::http::route::Route;
+use crate::http::route::ServedBy::{Agent, Catalog};
+use crate::http::ui;
+use crate::http::wire::{Listed, Overview, Topology, WireDump};
+use lictor_catalog::acl::Resource;
+
+pub(super) const ROUTES: &[Route] =
+    &[
+        get("/v1/internal/ui/nodes", Filtered, Catalog, ui::nodes).says(
+            "All nodes, each with its services and checks",
+            &[param::READ, param::FILTER],
+            list::<WireDump<'_>>(),
+        ),
+        get("/v1/internal/ui/node/{node}", Filtered, Catalog, ui::node)
+            .says("A node with its services and checks", &[param::READ], one::<WireDump<'_>>())
+            .or(&[ABSENT]),
+        get("/v1/internal/ui/services", Filtered, Catalog, ui::services).says(
+            "A summary of the instances of each service",
+            &[param::READ, param::FILTER],
+            list::<Listed<'_>>(),
+        ),
+        get("/v1/internal/ui/catalog-overview", Read(Resource::Operator), Catalog, ui::overview).says(
+            "The number of nodes, instances and checks in each state",
+            &[param::READ],
+            one::<Overview<'_>>(),
+        ),
+        get("/v1/internal/ui/service-topology/{service}", Read(Resource::Service), Catalog, ui::topology).says(
+            "The services that a service is a client of, and its own clients",
+            &[param::READ, param::KIND],
+            one::<Topology<'_>>(),
+        ),
+        get("/v1/internal/ui/gateway-services-nodes/{service}", Read(Resource::Service), Catalog, ui::of_gateway).says(
+            "The services behind a gateway, with their health",
+            &[param::READ],
+            list::<Listed<'_>>(),
+        ),
+        get("/v1/internal/ui/gateway-intentions/{service}", Read(Resource::Service), Catalog, ui::gateway_intentions)
+            .says("The intentions about the services behind a gateway", &[param::READ], list::<Document>()),
+        get("/v1/internal/ui/exported-services", Filtered, Catalog, ui::exported).says(
+            "The services that other clusters may see: none",
+            &[param::READ],
+            NONE,
+        ),
+        get("/v1/internal/ui/metrics-proxy/{name}", Filtered, Agent, ui::metrics_proxy)
+            .says("A proxy to a metrics server; none can be configured", &[], &[])
+            .or(&[ABSENT]),
+    ];
