@@ -107,13 +107,14 @@ pub(super) fn upgrade(context: &Context<'_>, call: &Call, order: UpgradeOrder) -
     options::here(context, call)?;
     let mut servers = context.local.members.iter().filter(|member| member.is_live()).filter_map(ServerTags::of);
     let leader = context.view.leader.as_ref().and_then(|leader| servers.find(|server| server.rpc == leader.rpc));
-    match leader {
-        _ if order == UpgradeOrder::Status && call.params.has("stale") => Ok(Plan::Act(Act::Upgrade(order))),
-        _ if context.view.leading => Ok(Plan::Act(Act::Upgrade(order))),
-        Some(leader) if leader.level < SUCCESSOR_LEVEL && order == UpgradeOrder::Finish => {
-            Err(Reply::text(500, format!("the leader at {} runs an earlier release: upgrade it first", leader.rpc)))
+    let outdated_leader = leader.filter(|leader| leader.level < SUCCESSOR_LEVEL);
+    let is_stale_read = order == UpgradeOrder::Status && call.params.has("stale");
+    if !is_stale_read && !context.view.leading {
+        let Some(leader) = outdated_leader else { return Ok(Plan::Leader) };
+        if order == UpgradeOrder::Finish {
+            let text = format!("the leader at {} runs an earlier release: upgrade it first", leader.rpc);
+            return Err(Reply::text(500, text));
         }
-        Some(leader) if leader.level < SUCCESSOR_LEVEL => Ok(Plan::Act(Act::Upgrade(order))),
-        _ => Ok(Plan::Leader),
     }
+    Ok(Plan::Act(Act::Upgrade(order)))
 }
