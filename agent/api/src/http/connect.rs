@@ -122,10 +122,8 @@ pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, R
 pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let value = body::<b::SigningRequest>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
-    let service = object.string("Service").map_err(undecodable)?;
-    let key = STANDARD.decode(object.string("PublicKey").map_err(undecodable)?);
-    let key = key.ok().filter(|key| key.len() == POINT && key[0] == 4);
+    let b::SigningRequest { service, public_key } = Object::decode(&value).map_err(undecodable)?;
+    let key = STANDARD.decode(public_key).ok().filter(|key| key.len() == POINT && key[0] == 4);
     let key = key.ok_or_else(|| Reply::text(400, "PublicKey must be an uncompressed point on P-256 in base64"))?;
     signable(&service)?;
     context.require(Access::Write, Resource::Service, &service)?;
@@ -178,11 +176,7 @@ fn signable(service: &str) -> Result<&str, Reply> {
 /// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let value = body::<b::Connection>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
-    let target = object.string("Target");
-    let uri = object.string("ClientCertURI");
-    let target = target.map_err(undecodable)?;
-    let uri = uri.map_err(undecodable)?;
+    let b::Connection { target, client_cert_uri: uri, .. } = Object::decode(&value).map_err(undecodable)?;
     if target.is_empty() {
         return Err(Reply::text(400, "Target service must be specified"));
     }

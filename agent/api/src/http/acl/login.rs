@@ -19,14 +19,11 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
         return Ok(Plan::Leader);
     }
     let value = value::<LoginRequest>(call, |cause| unread(cause))?;
-    let object = Object::of(&value).map_err(|bad| unread(&bad))?;
-    let string = |name| object.string(name).map_err(|bad| unread(&bad));
-    let name = string("AuthMethod")?;
-    let bearer = string("BearerToken")?;
-    let meta = object.string_map("Meta").map_err(|bad| unread(&bad))?;
+    let request: LoginRequest = Object::decode(&value).map_err(|error| unread(&error))?;
     let acl = context.view.store.acl();
-    let missing = || Reply::text(403, format!("ACL not found: auth method {name:?} not found"));
-    let login = Login { method: Arc::clone(acl.method(&name).ok_or_else(missing)?), bearer: bearer.into(), meta };
+    let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
+    let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);
+    let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta.unwrap_or_default() };
     let claims = match Validator::of(&login.method).map_err(|bad| wrong(bad.to_string()))? {
         Validator::Jwt(trust) if trust.source().is_none() => {
             trust.claims(login.bearer.reveal(), context.unix_ms / 1000)

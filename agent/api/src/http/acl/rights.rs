@@ -30,17 +30,13 @@ pub(in crate::http) struct Decision {
 
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
-    let undecoded = |cause: &dyn std::fmt::Display| super::unread(cause);
-    let body = value::<Wish>(call, undecoded)?;
+    let body = value::<Wish>(call, super::unread)?;
     let wishes = body.as_array().map(Vec::as_slice).unwrap_or_default();
     if wishes.len() > WISHES_MAX {
         return Err(Reply::text(400, format!("Refusing to process more than {WISHES_MAX} authorizations at once")));
     }
-    let decided = wishes.iter().map(|wish| {
-        let object = Object::of(wish).map_err(|bad| undecoded(&bad))?;
-        let text = |name| object.string(name).map_err(|bad| undecoded(&bad));
-        decide(context, text("Resource")?, text("Segment")?, text("Access")?)
-    });
+    let decided =
+        wishes.iter().map(|wish| decide(context, Object::decode(wish).map_err(|error| super::unread(&error))?));
     let decided = decided.collect::<Result<Vec<_>, Reply>>()?;
     Ok(Plan::Answer(wire::reply(context, call, &decided)))
 }
@@ -106,7 +102,9 @@ fn asked(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
     Ok((of, wanted))
 }
 
-fn decide(context: &Context<'_>, resource: String, segment: String, access: String) -> Result<Decision, Reply> {
+fn decide(context: &Context<'_>, question: Wish) -> Result<Decision, Reply> {
+    let Wish { resource, segment, access } = question;
+    let segment = segment.unwrap_or_default();
     let (of, wanted) = asked(&resource, &access)?;
     let allow = context.speaker.may.allows(wanted, of, if of.has_names() { &segment } else { "" });
     Ok(Decision { resource, segment, access, allow })

@@ -70,9 +70,7 @@ fn noted(call: &Call, id: &str, status: Status) -> Plan {
 /// A report with the status in the body.
 pub fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let body = body::<CheckUpdate>(call)?;
-    let object = Object::of(&body).map_err(undecodable)?;
-    let word = object.string("Status").map_err(undecodable)?;
-    let output = object.string("Output").map_err(undecodable)?;
+    let CheckUpdate { status: word, output } = Object::decode(&body).map_err(undecodable)?;
     let status = Status::parse(&word).ok_or_else(|| Reply::text(400, format!("Invalid check status: '{word}'")))?;
-    Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output }))
+    Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output: output.unwrap_or_default() }))
 }

@@ -3,6 +3,7 @@
 
 use super::body::{Returned, Span};
 use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -158,25 +159,27 @@ pub struct BindingRuleDefinition {
 }
 
 /// A proof, for a token.
-#[derive(JsonSchema)]
-#[schemars(rename = "AclLogin", rename_all = "PascalCase", deny_unknown_fields)]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+#[schemars(rename = "AclLogin")]
 pub struct LoginRequest {
-    auth_method: String,
+    pub(crate) auth_method: String,
     /// A JWT.
-    bearer_token: String,
+    pub(crate) bearer_token: String,
     /// Becomes part of the token's description.
-    meta: Option<BTreeMap<String, String>>,
+    pub(crate) meta: Option<BTreeMap<String, String>>,
 }
 
 /// A question of what a token allows.
-#[derive(JsonSchema)]
-#[schemars(rename = "AclQuestion", rename_all = "PascalCase", deny_unknown_fields)]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+#[schemars(rename = "AclQuestion")]
 #[schemars(example = json!({"Resource": "key", "Segment": "app/a", "Access": "read"}))]
 pub struct Wish {
-    resource: String,
+    pub(crate) resource: String,
     /// The name of the resource.
-    segment: Option<String>,
-    access: String,
+    pub(crate) segment: Option<String>,
+    pub(crate) access: String,
 }
 
 /// A token of the agent itself; empty for none.

@@ -2,6 +2,7 @@
 
 use super::common::{Span, Status, Texts};
 use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -96,10 +97,11 @@ enum HeaderValues {
 }
 
 /// The new status of a TTL check.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase", deny_unknown_fields)]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Status": "passing", "Output": "all is well"}))]
 pub struct CheckUpdate {
-    status: Status,
-    output: Option<String>,
+    #[schemars(with = "Status")]
+    pub(crate) status: String,
+    pub(crate) output: Option<String>,
 }

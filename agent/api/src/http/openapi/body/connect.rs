@@ -2,6 +2,8 @@
 
 use super::common::{Octets, Pairs, Returned, Span};
 use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 
 /// The settings of certificates. Absent ones get their defaults.
@@ -41,24 +43,26 @@ struct CertificateSpans {
 }
 
 /// A connection between two services.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase", deny_unknown_fields)]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/api"}))]
 pub struct Connection {
     #[schemars(length(min = 1))]
-    target: String,
-    #[schemars(rename = "ClientCertURI")]
-    client_cert_uri: String,
+    pub(crate) target: String,
+    #[serde(rename = "ClientCertURI")]
+    pub(crate) client_cert_uri: String,
     /// No effect.
-    client_cert_serial: Option<String>,
+    #[schemars(with = "Option<String>")]
+    client_cert_serial: IgnoredAny,
 }
 
 /// A public key, and the service whose certificate is to be signed.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
 pub struct SigningRequest {
     #[schemars(length(min = 1, max = 255))]
-    service: String,
+    pub(crate) service: String,
     /// An uncompressed point on P-256.
-    public_key: Octets,
+    #[schemars(with = "Octets")]
+    pub(crate) public_key: String,
 }
