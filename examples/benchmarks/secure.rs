@@ -1,4 +1,4 @@
-//! What `datacenters` and `fleet` share: a cluster that `lictor secure` sets up, and requests with its management token.
+//! Shared by the benchmarks: a cluster that `lictor secure` sets up, and requests with its management token.
 
 use lictor_examples::cluster::{Agent, Cluster, Result, lictor, until};
 use reqwest::Method;

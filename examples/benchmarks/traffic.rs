@@ -1,4 +1,4 @@
-//! What `balancing` and `mesh` share: a minimal HTTP server, load from `wrk`, and the resources of a proxy's process.
+//! Shared by the benchmarks: a minimal HTTP server, load from `wrk`, and the resources of a proxy's process.
 
 use lictor_examples::cluster::Result;
 use std::net::SocketAddr;
@@ -66,17 +66,31 @@ impl Process {
 pub(crate) async fn measure(address: SocketAddr, proxies: &[&Process]) -> Result<(f64, f64)> {
     let cpu_seconds = || proxies.iter().map(|proxy| proxy.cpu_seconds()).sum::<Result<f64>>();
     let before = cpu_seconds()?;
-    let url = format!("http://{address}/");
-    let output = Command::new("wrk").args(["-t1", "-c64", "-d3s"]).arg(url).output().await;
-    let report = String::from_utf8(output.map_err(|error| format!("wrk: {error}"))?.stdout)?;
-    if report.contains("Non-2xx") || report.contains("Socket errors") {
-        return Err(report.into());
-    }
-    let rate = number_after(&report, "Requests/sec:")?;
+    let rate = wrk(&["-t1", "-c64", "-d3s", &format!("http://{address}/")]).await?;
     Ok((rate, (cpu_seconds()? - before) * 1e6 / (rate * 3.0)))
 }
 
-fn number_after(text: &str, label: &str) -> Result<f64> {
+/// Runs `wrk`, and returns its requests per second. Fails if any request does.
+pub(crate) async fn wrk(args: &[&str]) -> Result<f64> {
+    let report = run_tool("wrk", args).await?;
+    if report.contains("Non-2xx") || report.contains("Socket errors") {
+        return Err(report.into());
+    }
+    number_after(&report, "Requests/sec:")
+}
+
+/// Runs a load generator, and returns its report.
+pub(crate) async fn run_tool(tool: &str, args: &[&str]) -> Result<String> {
+    let output = Command::new(tool).args(args).output().await.map_err(|error| format!("{tool}: {error}"))?;
+    // After an error in its script, `wrk` goes on with plain GET requests and succeeds.
+    if !output.status.success() || (tool == "wrk" && !output.stderr.is_empty()) {
+        let text = [output.stdout, output.stderr].concat();
+        return Err(format!("{tool}: {}", String::from_utf8_lossy(&text)).into());
+    }
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+pub(crate) fn number_after(text: &str, label: &str) -> Result<f64> {
     let number = text.split_once(label).and_then(|(_, rest)| rest.split_whitespace().next());
     Ok(number.ok_or_else(|| format!("no {label} in {text}"))?.parse()?)
 }
