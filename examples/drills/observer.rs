@@ -32,7 +32,7 @@ pub const EXTERNAL: &str = "external";
 /// What the observer knows of a client agent.
 pub struct Client {
     ip: Ipv4Addr,
-    /// That of its service, which may also write keys below the service's name.
+    /// The token of its service, which may also write keys below the service's name.
     pub token: OnceCell<String>,
     /// Since when it runs.
     up: Cell<Option<Moment>>,
@@ -104,7 +104,10 @@ impl Observer {
     async fn write(&self, client: &Client, service: &str) -> std::convert::Infallible {
         loop {
             sleep(PAUSE).await;
-            let (Some(token), Some(_)) = (client.token.get(), client.up.get()) else { continue };
+            let Some(token) = client.token.get() else { continue };
+            if client.up.get().is_none() {
+                continue;
+            }
             let begun = self.now();
             let key = format!("{service}/{begun}");
             let request = self.http.put(format!("http://{}:8500/v1/kv/{key}", client.ip)).bearer_auth(token);

@@ -119,7 +119,7 @@ impl Site<'_> {
         self.retire(&stopped).await
     }
 
-    /// docs/operations.md, "Backup". Returns when it was saved, once there are writes that it lacks.
+    /// docs/backup.md, "Backup". Returns when it was saved, once there are writes that it lacks.
     async fn save(&self) -> Result<Range<Moment>> {
         let begun = self.observer.now();
         self.operator.run(&self.clients[0], &["snapshot", "save", BACKUP]).await?;
@@ -141,7 +141,7 @@ impl Site<'_> {
         self.restore(&self.clients[1], &saved).await
     }
 
-    /// docs/operations.md, "Rebuild a cluster": all servers are lost, and new ones start on these hosts.
+    /// docs/backup.md, "Rebuild a cluster": all servers are lost, and new ones start on these hosts.
     async fn rebuild(&mut self, hosts: &[u8]) -> Result<()> {
         let saved = self.save().await?;
         let lost = (0..self.servers.len()).map(|_| self.lose(0)).collect::<Result<Vec<_>>>()?;
