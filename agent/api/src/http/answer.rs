@@ -4,7 +4,7 @@ use super::Context;
 use super::acl;
 use super::refusal;
 use super::route::{Body, Route};
-use super::wire::{self, About, Encoded, Told, WireId, WireSession};
+use super::wire::{self, Encoded, QueryMeta, WireId, WireSession, WithQueryMeta};
 use crate::call::{Call, Consistency, Read, Reply, Subject, WriteAnswer};
 use bytes::Bytes;
 use lictor_base::time::Instant;
@@ -95,7 +95,7 @@ pub fn read_reply(read: &Read, index: Index, encoded: &Encoded, freshness: Fresh
     }
     let tells = matches!(query, Query::Txn { .. } | Query::Execute(_) | Query::Explain { .. });
     let body = if tells && encoded.content_type == Some("application/json") {
-        About { results_filtered: filtered, ..about(index, word, freshness, read.consistency) }
+        QueryMeta { results_filtered: filtered, ..about(index, word, freshness, read.consistency) }
             .added_to(&encoded.body, read.encoding.pretty)
             .into()
     } else {
@@ -104,8 +104,8 @@ pub fn read_reply(read: &Read, index: Index, encoded: &Encoded, freshness: Fresh
     Reply { status: encoded.status, headers, body, stream: None }
 }
 
-fn about(index: Index, consistency_level: &'static str, freshness: Freshness, consistency: Consistency) -> About {
-    About {
+fn about(index: Index, consistency_level: &'static str, freshness: Freshness, consistency: Consistency) -> QueryMeta {
+    QueryMeta {
         index: index.0.max(1),
         last_contact: freshness.age_ms(consistency).saturating_mul(1_000_000),
         known_leader: freshness.known_leader,
@@ -120,7 +120,7 @@ fn about(index: Index, consistency_level: &'static str, freshness: Freshness, co
 pub(super) fn told<T: Serialize>(context: &Context<'_>, call: &Call, consistency: Consistency, answer: T) -> Reply {
     let (index, freshness) = (context.view.applied, Freshness::of(context.view, context.now));
     let about = about(index, consistency.word(), freshness, consistency);
-    dated(context, consistency, wire::reply(context, call, &Told { answer, about }))
+    dated(context, consistency, wire::reply(context, call, &WithQueryMeta { answer, about }))
 }
 
 /// Adds the index and age of the whole view to an answer that a handler computed from it.
@@ -154,7 +154,7 @@ fn with_refusal_headers(reply: Reply, route: &Route, index: impl FnOnce() -> Ind
 #[must_use]
 pub fn refused_looks(lacking: impl IntoIterator<Item = (usize, String)>) -> Reply {
     let encoded = wire::transaction_failed(lacking, false);
-    let body = About::default().added_to(&encoded.body, false);
+    let body = QueryMeta::default().added_to(&encoded.body, false);
     Reply::from(encoded).body(body).with("x-consul-knownleader", "false")
 }
 

@@ -1,7 +1,7 @@
 //! `/v1/operator/autopilot/...`: the settings of autopilot, and the health of the servers.
 
 use super::openapi::body::AutopilotSettings;
-use super::{Context, options, servers, value, wire};
+use super::{Context, options, parse_body_with, servers, wire};
 use crate::call::{Call, Plan, Reply, Report, Survey, WriteAnswer};
 use lictor_base::json::{BadField, Object};
 use lictor_base::time::format_duration;
@@ -78,7 +78,7 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
         options::go_u64(text).map(Index).ok_or_else(bad)
     });
     let cas = cas.transpose()?;
-    let value = value::<AutopilotSettings>(call, bad)?;
+    let value = parse_body_with::<AutopilotSettings>(call, bad)?;
     let settings = Object::of(&value).and_then(|object| settings(&object)).map_err(|field| bad(&field))?;
     Ok(Plan::Write(Command::Autopilot { settings: Box::new(settings), cas }, WriteAnswer::Boolean))
 }
@@ -106,16 +106,16 @@ pub fn settings(object: &Object<'_>) -> Result<Autopilot, BadField> {
 }
 
 pub fn health(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    ask(context, call, Report::Health)
+    plan_report(context, call, Report::Health)
 }
 
 pub fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    ask(context, call, Report::State)
+    plan_report(context, call, Report::State)
 }
 
 /// The leader knows most of the servers' health, and only the process around it knows the date. With `stale`, a server without
 /// a leader says at once what it knows.
-fn ask(context: &Context<'_>, call: &Call, report: Report) -> Result<Plan, Reply> {
+fn plan_report(context: &Context<'_>, call: &Call, report: Report) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let here = context.view.leading || context.view.leader.is_none() && call.params.has("stale");
     Ok(if here { Plan::Survey(Survey::Servers(report)) } else { Plan::Leader })
@@ -179,7 +179,7 @@ struct ServerState<'a> {
 }
 
 /// A server, with what gossip and the leader know about it.
-struct Known<'a> {
+struct ServerInfo<'a> {
     server: &'a Server,
     member: Option<&'a Member>,
     healthy: bool,
@@ -187,14 +187,14 @@ struct Known<'a> {
     stable_since: String,
 }
 
-impl<'a> Known<'a> {
+impl<'a> ServerInfo<'a> {
     fn of(context: &Context<'a>, server: &'a Server, unix_ms: u64) -> Self {
         let member = context.local.members.iter().find(|member| member.id == server.id);
         // Only the leader hears the others.
-        let unheard =
+        let estimated_health =
             || Health { healthy: servers::state(context, server).is_well(), last_contact: None, since: context.now };
-        let Health { healthy, last_contact, since } = server.health.unwrap_or_else(unheard);
-        let ago = u64::try_from(context.now.since(since).as_millis()).unwrap_or(u64::MAX);
+        let Health { healthy, last_contact, since } = server.health.unwrap_or_else(estimated_health);
+        let stable_ms = u64::try_from(context.now.since(since).as_millis()).unwrap_or(u64::MAX);
         // A server that was never heard has been silent for as long as it has been unhealthy.
         let last_contact = last_contact.unwrap_or_else(|| context.now.since(since));
         Self {
@@ -204,7 +204,7 @@ impl<'a> Known<'a> {
             last_contact: format_duration(Duration::from_millis(
                 u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX),
             )),
-            stable_since: wire::rfc3339(unix_ms.saturating_sub(ago)),
+            stable_since: wire::rfc3339(unix_ms.saturating_sub(stable_ms)),
         }
     }
 
@@ -279,7 +279,7 @@ impl Tally {
 
     /// Of servers that are healthy or not.
     fn count<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clone) -> Self {
-        let (failure_tolerance, _) = servers::spare(servers.clone());
+        let (failure_tolerance, _) = servers::quorum_margin(servers.clone());
         Self { healthy: servers.into_iter().all(|(_, healthy)| healthy), failure_tolerance }
     }
 }
@@ -287,15 +287,15 @@ impl Tally {
 /// A report on the servers, by their leader. The terms of other servers' logs are not known: as far as the leader knows
 /// a follower's log, it is of the current term.
 pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
-    let servers: Vec<Known<'_>> =
-        context.view.servers.iter().map(|server| Known::of(context, server, context.unix_ms)).collect();
-    let voters = servers.iter().filter(|known| known.server.voter);
-    let each = servers.iter().map(|known| (known.server, known.healthy));
+    let servers: Vec<ServerInfo<'_>> =
+        context.view.servers.iter().map(|server| ServerInfo::of(context, server, context.unix_ms)).collect();
+    let voters = servers.iter().filter(|info| info.server.voter);
+    let each = servers.iter().map(|info| (info.server, info.healthy));
     let Tally { healthy, failure_tolerance } = Tally::count(each);
     let term = context.view.epoch;
     match report {
         Report::Health => {
-            let servers = servers.iter().map(|known| known.health(term)).collect();
+            let servers = servers.iter().map(|info| info.health(term)).collect();
             let reply = wire::reply(context, call, &HealthReport { healthy, failure_tolerance, servers });
             Reply { status: if healthy { 200 } else { 429 }, ..reply }
         }
@@ -305,9 +305,9 @@ pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
                 healthy,
                 failure_tolerance,
                 optimistic_failure_tolerance: failure_tolerance,
-                servers: servers.iter().map(|known| (known.server.id, known.state(term, &none))).collect(),
-                leader: servers.iter().find(|known| known.server.leader).map(|known| known.server.id),
-                voters: voters.map(|known| known.server.id).collect(),
+                servers: servers.iter().map(|info| (info.server.id, info.state(term, &none))).collect(),
+                leader: servers.iter().find(|info| info.server.leader).map(|info| info.server.id),
+                voters: voters.map(|info| info.server.id).collect(),
             };
             wire::reply(context, call, &state)
         }

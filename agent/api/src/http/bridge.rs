@@ -60,7 +60,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 }
 
 pub(crate) fn connection(call: &Call) -> Result<Connection, Reply> {
-    lictor_base::json::Object::decode(&super::body::<Connection>(call)?).map_err(super::undecodable)
+    lictor_base::json::Object::decode(&super::parse_body::<Connection>(call)?).map_err(super::decode_error)
 }
 
 /// A service as a registration has it.

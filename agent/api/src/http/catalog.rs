@@ -1,7 +1,7 @@
 //! `/v1/catalog/...`: nodes and services, and their registration by external tools.
 
 use super::openapi::body as b;
-use super::{Context, body, named, options, registration, wan, wire};
+use super::{Context, options, parse_body, registration, require_name, wan, wire};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply, WanTopic, WriteAnswer};
 use lictor_catalog::query::Origin;
@@ -33,7 +33,7 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 
 /// The instances of a service, without their checks.
 pub fn service(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let name = named(name, "Missing service name")?;
+    let name = require_name(name, "Missing service name")?;
     let (tags, meta) = (options::tags(call), options::node_meta(call));
     let query = Query::ServiceNodes { name, native: false, tags, meta };
     options::read_list(context, call, options::merged(call, query), shape::CATALOG_SERVICE)
@@ -55,19 +55,19 @@ pub fn node_services(context: &Context<'_>, call: &Call, name: &str) -> Result<P
 }
 
 fn node_as(context: &Context<'_>, call: &Call, name: &str, form: Form) -> Result<Plan, Reply> {
-    let query = options::merged(call, Query::Node { name: named(name, "Missing node name")? });
+    let query = options::merged(call, Query::Node { name: require_name(name, "Missing node name")? });
     let filter = options::filter(call, shape::SERVICE)?.map(Arc::new);
     options::read_as(context, call, query, Encoding { form, filter, ..Encoding::default() })
 }
 
 pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let body = body::<b::Registration>(call)?;
+    let body = parse_body::<b::Registration>(call)?;
     super::expansion::registration(call, &body)?;
     let register = registration::register(context, call, &body)?;
     Ok(Plan::Write(Command::Register(Box::new(register)), WriteAnswer::Boolean))
 }
 
 pub fn deregister(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let deregister = registration::deregister(context, call, &body::<b::Deregistration>(call)?)?;
+    let deregister = registration::deregister(context, call, &parse_body::<b::Deregistration>(call)?)?;
     Ok(Plan::Write(Command::Deregister(deregister), WriteAnswer::Boolean))
 }

@@ -5,7 +5,7 @@
 //! answer.
 
 use super::openapi::body as b;
-use super::{Context, body, options, undecodable, wire};
+use super::{Context, decode_error, options, parse_body, wire};
 use crate::ca::authority::Certificate;
 use crate::ca::provider::uses_vault;
 use crate::ca::{pem, rotation};
@@ -29,7 +29,7 @@ use std::time::Duration;
 /// Maximum length of a service's name in a certificate, in bytes; the URI with it has at most 2048 (SPIFFE ID, §2.3).
 const NAME_MAX: usize = 255;
 /// Length of an uncompressed point on P-256 in bytes.
-const POINT: usize = 65;
+const PUBLIC_KEY_LEN: usize = 65;
 
 pub(super) fn enabled(context: &Context<'_>) -> Result<(), Reply> {
     let off = || Reply::text(500, "Connect must be enabled in order to use this endpoint");
@@ -67,17 +67,17 @@ pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
 pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     options::here(context, call)?;
-    let value = body::<b::CertificateSettings>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
-    let provider = object.string("Provider").map_err(undecodable)?;
-    object.returned().map_err(undecodable)?;
-    let forced = object.boolean("ForceWithoutCrossSigning").map_err(undecodable)?;
-    object.string_map("State").map_err(undecodable)?;
+    let value = parse_body::<b::CertificateSettings>(call)?;
+    let object = Object::of(&value).map_err(decode_error)?;
+    let provider = object.string("Provider").map_err(decode_error)?;
+    object.returned().map_err(decode_error)?;
+    let forced = object.boolean("ForceWithoutCrossSigning").map_err(decode_error)?;
+    object.string_map("State").map_err(decode_error)?;
     settings::provided_by(&provider)
         .map_err(|error| Reply::text(500, format!("could not initialize provider: {error}")))?;
     let none = serde_json::Map::new().into();
-    let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(undecodable)?;
-    let settings = CaSettings::of(&provider, &config).map_err(refused)?;
+    let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(decode_error)?;
+    let settings = CaSettings::of(&provider, &config).map_err(settings_error)?;
     let store = &context.view.store;
     // Such a file could hold a management token.
     if settings.vault.as_ref().is_some_and(VaultSettings::sends_files) {
@@ -97,21 +97,21 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
             }
             Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)))
         }
-        _ => Command::Signing(Box::new(settings::read(&config).map_err(refused)?)),
+        _ => Command::Signing(Box::new(settings::read(&config).map_err(settings_error)?)),
     };
     Ok(Plan::Write(command, WriteAnswer::Empty))
 }
 
-fn refused(problem: BadSigning) -> Reply {
+fn settings_error(problem: BadSigning) -> Reply {
     match problem {
-        BadSigning::Field(field) => undecodable(field),
+        BadSigning::Field(field) => decode_error(field),
         problem => Reply::text(500, format!("error configuring provider: {problem}")),
     }
 }
 
 pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let service = signable(service)?.to_owned();
+    let service = validate_service_name(service)?.to_owned();
     let blocking = options::blocking(context.facts, call)?;
     let pretty = super::pretty(context.facts, call);
     let token = call.secret().to_owned().into();
@@ -121,11 +121,11 @@ pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, R
 /// An agent has generated a key for a service, and asks the leader to sign a certificate for it.
 pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
-    let value = body::<b::SigningRequest>(call)?;
-    let b::SigningRequest { service, public_key } = Object::decode(&value).map_err(undecodable)?;
-    let key = STANDARD.decode(public_key).ok().filter(|key| key.len() == POINT && key[0] == 4);
+    let value = parse_body::<b::SigningRequest>(call)?;
+    let b::SigningRequest { service, public_key } = Object::decode(&value).map_err(decode_error)?;
+    let key = STANDARD.decode(public_key).ok().filter(|key| key.len() == PUBLIC_KEY_LEN && key[0] == 4);
     let key = key.ok_or_else(|| Reply::text(400, "PublicKey must be an uncompressed point on P-256 in base64"))?;
-    signable(&service)?;
+    validate_service_name(&service)?;
     context.require(Access::Write, Resource::Service, &service)?;
     Ok(Plan::Certify(Certify { service, key }))
 }
@@ -165,7 +165,7 @@ pub fn read_signed(reply: Reply) -> Result<(wire::Leaf, Duration), Reply> {
     Ok((leaf, Duration::from_secs(life)))
 }
 
-fn signable(service: &str) -> Result<&str, Reply> {
+fn validate_service_name(service: &str) -> Result<&str, Reply> {
     match service.len() {
         0 => Err(Reply::text(400, "Missing service name")),
         1..=NAME_MAX => Ok(service),
@@ -175,16 +175,16 @@ fn signable(service: &str) -> Result<&str, Reply> {
 
 /// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let value = body::<b::Connection>(call)?;
-    let b::Connection { target, client_cert_uri: uri, .. } = Object::decode(&value).map_err(undecodable)?;
+    let value = parse_body::<b::Connection>(call)?;
+    let b::Connection { target, client_cert_uri: uri, .. } = Object::decode(&value).map_err(decode_error)?;
     if target.is_empty() {
         return Err(Reply::text(400, "Target service must be specified"));
     }
     context.require(Access::Write, Resource::Service, &target)?;
-    match Identity::of(&uri) {
+    match SpiffeKind::of(&uri) {
         None => Err(Reply::text(400, "ClientCertURI not a valid Connect identifier")),
-        Some(Identity::Other) => Err(Reply::text(400, "ClientCertURI not a valid Service identifier")),
-        Some(Identity::Service) => {
+        Some(SpiffeKind::Other) => Err(Reply::text(400, "ClientCertURI not a valid Service identifier")),
+        Some(SpiffeKind::Service) => {
             let source =
                 percent_decode_str(uri.rsplit('/').next().unwrap_or_default()).decode_utf8_lossy().into_owned();
             Ok(Plan::Composite(Box::new(Composite::Authorization { source, destination: target })))
@@ -223,13 +223,13 @@ pub(crate) struct Verdict {
 
 /// The kind of identity in a certificate's URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Identity {
+enum SpiffeKind {
     Service,
     /// An agent, a server, a gateway or a root.
     Other,
 }
 
-impl Identity {
+impl SpiffeKind {
     /// `None`: the URI is not valid.
     fn of(uri: &str) -> Option<Self> {
         let rest = uri.strip_prefix("spiffe://")?;
@@ -263,12 +263,12 @@ mod tests {
     #[test]
     fn uris_name_services_and_others() {
         for (uri, expected) in [
-            ("spiffe://x.consul/ns/default/dc/dc1/svc/web", Some(Identity::Service)),
-            ("spiffe://x.consul/ap/p/ns/default/dc/dc1/svc/web", Some(Identity::Service)),
-            ("spiffe://x.consul/agent/client/dc/dc1/id/n1", Some(Identity::Other)),
-            ("spiffe://x.consul/agent/server/dc/dc1", Some(Identity::Other)),
-            ("spiffe://x.consul/gateway/mesh/dc/dc1", Some(Identity::Other)),
-            ("spiffe://x.consul", Some(Identity::Other)),
+            ("spiffe://x.consul/ns/default/dc/dc1/svc/web", Some(SpiffeKind::Service)),
+            ("spiffe://x.consul/ap/p/ns/default/dc/dc1/svc/web", Some(SpiffeKind::Service)),
+            ("spiffe://x.consul/agent/client/dc/dc1/id/n1", Some(SpiffeKind::Other)),
+            ("spiffe://x.consul/agent/server/dc/dc1", Some(SpiffeKind::Other)),
+            ("spiffe://x.consul/gateway/mesh/dc/dc1", Some(SpiffeKind::Other)),
+            ("spiffe://x.consul", Some(SpiffeKind::Other)),
             ("spiffe:///ns/default/dc/dc1/svc/web", None),
             ("spiffe://x.consul/ns/default/dc/dc1/svc/", None),
             ("spiffe://x.consul/ns//dc/dc1/svc/web", None),
@@ -276,7 +276,7 @@ mod tests {
             ("https://x.consul/ns/default/dc/dc1/svc/web", None),
             ("", None),
         ] {
-            assert_eq!(Identity::of(uri), expected, "{uri}");
+            assert_eq!(SpiffeKind::of(uri), expected, "{uri}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::openapi::body::CoordinateUpdate;
 use super::wan::{self, WanStatus};
 use super::wire::{self, WirePlace};
-use super::{Context, body, named, options, undecodable};
+use super::{Context, decode_error, options, parse_body, require_name};
 use crate::call::{Call, Encoding, Plan, Reply, WanTopic, WriteAnswer};
 use lictor_base::json::Object;
 use lictor_catalog::model::DIMENSIONS;
@@ -24,7 +24,7 @@ pub(super) struct Datacenter<'a> {
     coordinates: Vec<WirePlace<'a>>,
 }
 
-fn enabled(context: &Context<'_>) -> Result<(), Reply> {
+fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
     if !context.facts.config.disable_coordinates {
         Ok(())
     } else {
@@ -39,7 +39,7 @@ fn in_segment(call: &Call) -> Encoding {
 
 /// The coordinates of the servers. Those of a datacenter that is alone are their places on the LAN.
 pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     if wan::is_federated(context) {
         return Ok(wan::topic(WanTopic::Coordinates));
     }
@@ -48,18 +48,18 @@ pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     }
     let datacenter = context.facts.config.datacenter.as_str();
     let servers = context.view.servers.iter().filter_map(|server| context.view.store.coordinate(&server.name));
-    let coordinates = servers.map(|placed| WirePlace::from(&**placed)).collect();
+    let coordinates = servers.map(|positioned| WirePlace::from(&**positioned)).collect();
     Ok(Plan::Answer(wire::reply(context, call, &[Datacenter { datacenter, area_id: "wan", coordinates }])))
 }
 
 pub(crate) fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
     let servers = |datacenter: &str| -> Vec<NodeCoordinate> {
-        let placed =
+        let positioned =
             status.view.members.iter().filter(|member| member.status != MemberStatus::Left).filter_map(|member| {
                 let node = member.name.strip_suffix(datacenter)?.strip_suffix('.')?.into();
                 Some(NodeCoordinate { node, coordinate: *status.view.coordinates.get(&member.id)? })
             });
-        placed.collect()
+        positioned.collect()
     };
     let all: Vec<_> =
         status.names(&context.facts.config.datacenter).into_iter().map(|name| (name, servers(name))).collect();
@@ -72,40 +72,41 @@ pub(crate) fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> 
 }
 
 pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     options::read_as(context, call, Query::Coordinates, in_segment(call))
 }
 
 pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let node = named(name, "Missing node name")?;
+    require_enabled(context)?;
+    let node = require_name(name, "Missing node name")?;
     options::read_as(context, call, Query::Coordinate { node }, in_segment(call))
 }
 
 /// Writes the coordinate of a node. Consul collects such updates for 5 s; here the log batches them, so they can be
 /// read at once.
 pub fn update(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let body = body::<CoordinateUpdate>(call)?;
-    let object = Object::of(&body).map_err(undecodable)?;
+    require_enabled(context)?;
+    let body = parse_body::<CoordinateUpdate>(call)?;
+    let object = Object::of(&body).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
-    object.unread(&["Token", "Segment"]).map_err(undecodable)?;
-    let node = object.string("Node").map_err(undecodable)?;
-    let coordinate = read(&object)?;
+    object.unread(&["Token", "Segment"]).map_err(decode_error)?;
+    let node = object.string("Node").map_err(decode_error)?;
+    let coordinate = read_coordinate(&object)?;
     if node.is_empty() {
         return Err(Reply::text(400, "Missing node name"));
     }
     Ok(Plan::Write(Command::Coordinate(NodeCoordinate { node: node.into(), coordinate }), WriteAnswer::Empty))
 }
 
-fn read(object: &Object<'_>) -> Result<Coordinate, Reply> {
-    let Some(coordinate) = object.object("Coord").map_err(undecodable)? else {
+fn read_coordinate(object: &Object<'_>) -> Result<Coordinate, Reply> {
+    let Some(coordinate) = object.object("Coord").map_err(decode_error)? else {
         return Err(Reply::text(400, "invalid coordinate"));
     };
     let number =
-        |value: &Value| value.as_f64().ok_or_else(|| undecodable(format!("Coord: expected a number, got {value}")));
+        |value: &Value| value.as_f64().ok_or_else(|| decode_error(format!("Coord: expected a number, got {value}")));
     let field = |name| coordinate.get(name).map_or(Ok(0.0), number);
-    let vector: Vec<f64> = coordinate.list("Vec").map_err(undecodable)?.iter().map(number).collect::<Result<_, _>>()?;
+    let vector: Vec<f64> =
+        coordinate.list("Vec").map_err(decode_error)?.iter().map(number).collect::<Result<_, _>>()?;
     let vector: [f64; DIMENSIONS] = vector.try_into().map_err(|vector: Vec<f64>| {
         Reply::text(400, format!("incompatible coordinate: {} dimensions, here there are {DIMENSIONS}", vector.len()))
     })?;

@@ -40,26 +40,26 @@ pub(super) struct Extra {
     ttl: Option<u64>,
 }
 
-fn given<T: Default + PartialEq>(value: T) -> Option<T> {
+fn non_default<T: Default + PartialEq>(value: T) -> Option<T> {
     (value != T::default()).then_some(value)
 }
 
 fn read_extra(object: &Object<'_>) -> Result<Extra, BadField> {
-    let text = |name| object.string(name).map(given);
-    let flag = |name| object.boolean(name).map(given);
+    let text = |name| object.string(name).map(non_default);
+    let flag = |name| object.boolean(name).map(non_default);
     Ok(Extra {
         disable_redirects: flag("DisableRedirects")?,
         expect: text("Expect")?,
         h2ping: text("H2PING")?,
         h2ping_use_tls: flag("H2PingUseTLS")?,
-        output_max_size: object.number("OutputMaxSize", u64::MAX)?.and_then(given),
-        script_args: given(object.strings("ScriptArgs")?),
+        output_max_size: object.number("OutputMaxSize", u64::MAX)?.and_then(non_default),
+        script_args: non_default(object.strings("ScriptArgs")?),
         docker_container_id: text("DockerContainerID")?,
         shell: text("Shell")?,
         alias_node: text("AliasNode")?,
         alias_service: text("AliasService")?,
         session_name: text("SessionName")?,
-        ttl: object.duration("TTL")?.and_then(|ttl| given(ttl.as_nanos().try_into().ok()?)),
+        ttl: object.duration("TTL")?.and_then(|ttl| non_default(ttl.as_nanos().try_into().ok()?)),
     })
 }
 

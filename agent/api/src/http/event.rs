@@ -1,13 +1,13 @@
 //! `/v1/event/...`: fires user events, and lists or waits for those that this agent has received.
 
-use super::{Context, named, options};
+use super::{Context, options, require_name};
 use crate::acl::May;
 use crate::call::{Act, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
 use lictor_gossip::Announcement;
 
 /// The body is the raw payload.
 pub fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let name = named(name, "Missing name")?;
+    let name = require_name(name, "Missing name")?;
     options::here(context, call)?;
     let filter = |name| call.params.get(name).unwrap_or_default().to_owned();
     let announcement = Announcement {

@@ -10,7 +10,7 @@ const REGEXP_MAX: usize = 4 << 10;
 const INTERPOLATIONS_MAX: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TooLarge {
+pub(super) enum TooLargeError {
     #[error("the checks repeat more than {INHERITED_MAX} bytes of names, tags and tokens; register fewer checks")]
     Checks,
     #[error("Template.Regexp is longer than {REGEXP_MAX} bytes; shorten it")]
@@ -19,14 +19,14 @@ pub(super) enum TooLarge {
     Interpolations,
 }
 
-impl From<TooLarge> for Reply {
-    fn from(error: TooLarge) -> Self {
+impl From<TooLargeError> for Reply {
+    fn from(error: TooLargeError) -> Self {
         Self::text(400, error.to_string())
     }
 }
 
 /// Checks a registration with the agent or the catalog. Wrong types are left to its decoder.
-pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLarge> {
+pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLargeError> {
     let Ok(object) = Object::of(body) else { return Ok(()) };
     let parents = [Some(object), object.object("Service").ok().flatten()].into_iter().flatten();
     let fields =
@@ -40,17 +40,17 @@ pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLarge> {
     sidecar.map_or(Ok(()), |sidecar| registration(call, sidecar))?;
     let lists = [Some(object), sidecar.and_then(|sidecar| Object::of(sidecar).ok())].into_iter().flatten();
     let checks: usize = lists.map(|object| object.list("Checks").map_or(0, <[Value]>::len)).sum();
-    if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLarge::Checks) } else { Ok(()) }
+    if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLargeError::Checks) } else { Ok(()) }
 }
 
 /// Checks the template of a prepared query.
-pub(super) fn template(query: &Object<'_>) -> Result<(), TooLarge> {
+pub(super) fn template(query: &Object<'_>) -> Result<(), TooLargeError> {
     let Ok(Some(template)) = query.object("Template") else { return Ok(()) };
     if template.get("Regexp").and_then(Value::as_str).is_some_and(|regexp| regexp.len() > REGEXP_MAX) {
-        return Err(TooLarge::Regexp);
+        return Err(TooLargeError::Regexp);
     }
     let interpolations = query.get("Service").map_or(0, |service| sum(service, |text| text.matches("${").count()));
-    if interpolations > INTERPOLATIONS_MAX { Err(TooLarge::Interpolations) } else { Ok(()) }
+    if interpolations > INTERPOLATIONS_MAX { Err(TooLargeError::Interpolations) } else { Ok(()) }
 }
 
 /// Adds up a measure of all strings in a value. `null` is read as an empty string.

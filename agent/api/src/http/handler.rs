@@ -30,7 +30,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// The node of the agent that the client called.
-    pub(super) fn asked(&self, call: &'a Call) -> &'a NodeName {
+    pub(super) fn called_node(&self, call: &'a Call) -> &'a NodeName {
         call.agent.as_ref().unwrap_or(&self.facts.node_name)
     }
 
@@ -55,17 +55,20 @@ pub fn pretty(facts: &Facts, call: &Call) -> bool {
 }
 
 /// The name at the end of the path.
-pub(super) fn named(rest: &str, missing: &'static str) -> Result<String, Reply> {
+pub(super) fn require_name(rest: &str, missing: &'static str) -> Result<String, Reply> {
     if rest.is_empty() { Err(Reply::text(400, missing)) } else { Ok(rest.to_owned()) }
 }
 
 /// The body as JSON, with only the fields that `T` has. Like Go's decoder, it ignores what follows the first value.
-pub(super) fn body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
-    value::<T>(call, |cause| undecodable(cause))
+pub(super) fn parse_body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
+    parse_body_with::<T>(call, |cause| decode_error(cause))
 }
 
-/// As [`body`], with another prefix for errors.
-pub(super) fn value<T: JsonSchema>(call: &Call, refuse: impl Fn(&dyn Display) -> Reply) -> Result<Value, Reply> {
+/// As [`parse_body`], with another prefix for errors.
+pub(super) fn parse_body_with<T: JsonSchema>(
+    call: &Call,
+    refuse: impl Fn(&dyn Display) -> Reply,
+) -> Result<Value, Reply> {
     let parsed = json(call).map_err(|cause| refuse(&cause))?;
     super::openapi::fields::check::<T>(&parsed).map_err(|unknown| refuse(&unknown))?;
     Ok(parsed)
@@ -81,6 +84,6 @@ pub(super) fn json(call: &Call) -> Result<Value, String> {
     value.map_err(|error| if error.is_eof() { "unexpected EOF".to_owned() } else { error.to_string() })
 }
 
-pub(super) fn undecodable(cause: impl Display) -> Reply {
+pub(super) fn decode_error(cause: impl Display) -> Reply {
     Reply::text(400, format!("Request decode failed: {cause}"))
 }

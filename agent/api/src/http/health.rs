@@ -1,6 +1,6 @@
 //! `/v1/health/...`: checks, and instances with their checks.
 
-use super::{Context, named, options};
+use super::{Context, options, require_name};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply};
 use lictor_catalog::query::Origin;
@@ -9,20 +9,20 @@ use std::sync::Arc;
 
 /// The checks of a node.
 pub fn node(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    let name = named(rest, "Missing node name")?;
+    let name = require_name(rest, "Missing node name")?;
     options::read_list(context, call, Query::HealthNode { name }, shape::CHECK)
 }
 
 /// The checks of a service.
 pub fn checks(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    let service = named(rest, "Missing service name")?;
+    let service = require_name(rest, "Missing service name")?;
     let query = Query::HealthChecks { service, meta: options::node_meta(call) };
     options::read_list(context, call, query, shape::CHECK)
 }
 
 /// The instances of a service with their checks.
 pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    let name = named(rest, "Missing service name")?;
+    let name = require_name(rest, "Missing service name")?;
     if call.params.get("sg").is_some_and(|group| !group.is_empty()) {
         return Err(Reply::text(500, "sameness groups are not supported in consul CE"));
     }
@@ -59,7 +59,7 @@ pub(super) fn votes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
 
 /// All checks in a state.
 pub fn state(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    let word = named(rest, "Missing check state")?;
+    let word = require_name(rest, "Missing check state")?;
     let state = match word.to_lowercase().as_str() {
         "any" => None,
         other => Some(Status::parse(other).ok_or_else(|| {

@@ -1,6 +1,6 @@
 //! `/v1/operator/keyring`: the keys of gossip, which can be changed while all agents run.
 
-use super::handler::body;
+use super::handler::parse_body;
 use super::openapi::body::GossipKey;
 use super::{Context, options, wan, wire};
 use crate::call::{Act, Call, Method, Plan, Reply, WanTopic};
@@ -21,7 +21,7 @@ const WAN: &str = "WAN";
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Keyring")]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Ring {
+pub(super) struct Keyring {
     /// Whether these are the keys for other datacenters. They are the same, on servers alone.
     #[serde(rename = "WAN")]
     wan: bool,
@@ -54,12 +54,12 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
     }
-    let value = body::<GossipKey>(call)?;
-    let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::undecodable)?;
+    let value = parse_body::<GossipKey>(call)?;
+    let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::decode_error)?;
     let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
-        let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", place(&error));
+        let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", error_offset(&error));
         let pools = std::iter::once(WAN.to_owned()).chain(datacenters.iter().map(|datacenter| lan(datacenter)));
-        failed(&pools.map(problem).collect::<Vec<_>>())
+        error_reply(&pools.map(problem).collect::<Vec<_>>())
     })?;
     Ok(match call.method {
         Method::Post => KeyOrder::Install(key),
@@ -69,9 +69,9 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
 }
 
 /// Where Go finds the mistake.
-const fn place(error: &DecodeError) -> usize {
+const fn error_offset(error: &DecodeError) -> usize {
     match *error {
-        DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol { offset: place, .. } => place,
+        DecodeError::InvalidByte(offset, _) | DecodeError::InvalidLastSymbol { offset: offset, .. } => offset,
         DecodeError::InvalidLength(length) => length / 4 * 4,
         DecodeError::InvalidPadding => 0,
     }
@@ -93,9 +93,9 @@ fn lan(datacenter: &str) -> String {
     format!("{datacenter} (LAN)")
 }
 
-fn failed(problems: &[String]) -> Reply {
-    let lines: String = problems.iter().map(|problem| format!("\n\t* {problem}")).collect();
-    Reply::text(500, format!("{} errors occurred:{lines}\n\n", problems.len()))
+fn error_reply(errors: &[String]) -> Reply {
+    let lines: String = errors.iter().map(|problem| format!("\n\t* {problem}")).collect();
+    Reply::text(500, format!("{} errors occurred:{lines}\n\n", errors.len()))
 }
 
 /// What the members of one datacenter said to an order, or why it could not be asked.
@@ -118,8 +118,8 @@ pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Rep
 
 /// As [`told`]. A list leaves out the datacenters that could not be asked, and names them in a header.
 pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: &Call) -> Reply {
-    let asked = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
-    let servers = asked.clone().flat_map(|(datacenter, holders)| {
+    let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
+    let servers = reached.clone().flat_map(|(datacenter, holders)| {
         let in_wan =
             move |holder: &Holder| Holder { name: format!("{}.{datacenter}", holder.name).into(), ..holder.clone() };
         holders.iter().filter(|holder| holder.is_server).map(in_wan)
@@ -128,15 +128,15 @@ pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: 
     let has_wan = !call.params.has("local-only") && (!facts.config.server || facts.config.ports.serf_wan.is_some());
     let wan = has_wan.then_some((true, facts.config.datacenter.as_str(), &servers));
     let rings: Vec<_> =
-        wan.into_iter().chain(asked.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
-    let mut problems: Vec<_> =
-        rings.iter().flat_map(|(wan, datacenter, holders)| refusals(*wan, datacenter, holders)).collect();
+        wan.into_iter().chain(reached.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
+    let mut errors: Vec<_> =
+        rings.iter().flat_map(|(wan, datacenter, holders)| member_errors(*wan, datacenter, holders)).collect();
     let missing = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().err()?)));
-    problems.extend(
+    errors.extend(
         missing.clone().filter(|_| !listed).map(|(datacenter, why)| format!("{} error: {why}", lan(datacenter))),
     );
-    if !problems.is_empty() {
-        return failed(&problems);
+    if !errors.is_empty() {
+        return error_reply(&errors);
     }
     if !listed {
         return Reply::empty(200);
@@ -146,7 +146,7 @@ pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: 
     wan::with_missing(reply, missing.map(|(datacenter, _)| datacenter))
 }
 
-fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
+fn member_errors(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
     let mut lines: Vec<_> =
         holders.iter().filter_map(|holder| Some(format!("{}: {}", holder.name, holder.keys.as_ref().err()?))).collect();
     if !lines.is_empty() {
@@ -156,15 +156,15 @@ fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
     lines
 }
 
-fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Ring {
+fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Keyring {
     let mut keys = BTreeMap::new();
     let mut primary_keys = BTreeMap::new();
-    for (place, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
+    for (offset, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
         let name = STANDARD.encode(key.reveal());
-        if place == 0 {
+        if offset == 0 {
             *primary_keys.entry(name.clone()).or_default() += 1;
         }
         *keys.entry(name).or_default() += 1;
     }
-    Ring { wan, datacenter: datacenter.to_owned(), segment: "", keys, primary_keys, num_nodes: holders.len() }
+    Keyring { wan, datacenter: datacenter.to_owned(), segment: "", keys, primary_keys, num_nodes: holders.len() }
 }

@@ -1,6 +1,6 @@
 //! `/v1/kv/...`: keys and their values.
 
-use super::session::{self, NoHolder};
+use super::session::{self, SessionIdError};
 use super::{Context, answer, lock, options};
 use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
 use lictor_catalog::{Command, Index, KvCommand, Query};
@@ -88,8 +88,8 @@ fn locker(id: &str) -> Result<Uuid, Reply> {
 /// The session that releases a lock. Text that is not an id holds none.
 fn unlocker(context: &Context<'_>, call: &Call, id: &str) -> Result<Uuid, Reply> {
     session::holder(id).map_err(|bad| match bad {
-        NoHolder::Missing => not_applied(bad),
-        NoHolder::Invalid(_) => answer::boolean(false, super::pretty(context.facts, call)),
+        SessionIdError::Missing => not_applied(bad),
+        SessionIdError::Invalid(_) => answer::boolean(false, super::pretty(context.facts, call)),
     })
 }
 

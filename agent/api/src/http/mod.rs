@@ -48,4 +48,4 @@ pub mod watch;
 pub mod wire;
 
 pub use handler::{Context, Handler, pretty};
-use handler::{body, named, undecodable, value};
+use handler::{decode_error, parse_body, parse_body_with, require_name};

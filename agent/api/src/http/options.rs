@@ -2,7 +2,7 @@
 
 use super::staleness::AgeLimits;
 use super::wire::buckets;
-use super::{Context, pretty, undecodable};
+use super::{Context, decode_error, pretty};
 use crate::acl::May;
 use crate::call::filter::Filter;
 use crate::call::filter::shape::Fields;
@@ -80,7 +80,7 @@ pub fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
 
 /// As [`here`], for a body that may also name a datacenter, which then takes precedence.
 pub fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<(), Reply> {
-    let named = body.string("Datacenter").map_err(undecodable)?;
+    let named = body.string("Datacenter").map_err(decode_error)?;
     own_datacenter(context, if named.is_empty() { datacenter(call) } else { &named })
 }
 
@@ -159,7 +159,7 @@ pub fn wait(facts: &Facts, call: &Call) -> Result<Duration, Reply> {
 fn near(context: &Context<'_>, call: &Call) -> Option<String> {
     match call.params.get("near")? {
         "" => None,
-        "_agent" => Some(context.asked(call).to_string()),
+        "_agent" => Some(context.called_node(call).to_string()),
         "_ip" => query::node_at(&context.view.store, client_address(call)?).map(|node| node.name.to_string()),
         name => Some(name.to_owned()),
     }

@@ -5,9 +5,9 @@
 pub struct Pattern {
     template: &'static str,
     /// The part before the id, or the whole path.
-    before: &'static str,
+    prefix: &'static str,
     id: Option<&'static str>,
-    after: &'static str,
+    suffix: &'static str,
 }
 
 impl Pattern {
@@ -26,12 +26,12 @@ impl Pattern {
         }
         if open == bytes.len() {
             assert!(bytes[bytes.len() - 1] != b'/', "what follows the last slash needs a name, as in /v1/kv/{{key}}");
-            return Self { template, before: template, id: None, after: "" };
+            return Self { template, prefix: template, id: None, suffix: "" };
         }
-        let (before, rest) = template.split_at(open);
-        let (id, after) = rest.split_at(close - open);
+        let (prefix, rest) = template.split_at(open);
+        let (id, suffix) = rest.split_at(close - open);
         assert!(bytes[open - 1] == b'/', "an id begins after a slash");
-        Self { template, before, id: Some(id.split_at(1).1), after: after.split_at(1).1 }
+        Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1 }
     }
 
     /// As written, which is also OpenAPI's notation.
@@ -46,7 +46,7 @@ impl Pattern {
 
     /// A path of this pattern. The id must already be percent-encoded if it needs to be.
     pub fn path(&self, id: &str) -> String {
-        if self.id.is_some() { [self.before, id, self.after].concat() } else { self.template.to_owned() }
+        if self.id.is_some() { [self.prefix, id, self.suffix].concat() } else { self.template.to_owned() }
     }
 
     /// The id in a path, still percent-encoded; empty if the pattern has none. `None`: the path does not match. If a
@@ -55,15 +55,15 @@ impl Pattern {
         if self.id.is_none() {
             return (path == self.template).then_some("");
         }
-        match path.strip_prefix(self.before) {
-            Some(rest) => rest.strip_suffix(self.after),
-            None => (self.after.is_empty() && self.before.strip_suffix('/') == Some(path)).then_some(""),
+        match path.strip_prefix(self.prefix) {
+            Some(rest) => rest.strip_suffix(self.suffix),
+            None => (self.suffix.is_empty() && self.prefix.strip_suffix('/') == Some(path)).then_some(""),
         }
     }
 
     /// If several patterns match a path, the one with the highest weight is used.
     pub(super) const fn weight(&self) -> (bool, usize, usize) {
-        (self.id.is_none(), self.before.len(), self.after.len())
+        (self.id.is_none(), self.prefix.len(), self.suffix.len())
     }
 }
 

@@ -1,7 +1,7 @@
 //! `/v1/query/...`: prepared queries, and their execution.
 
 use super::openapi::body::QueryDefinition;
-use super::{Context, body, kv, options, session, undecodable};
+use super::{Context, decode_error, kv, options, parse_body, session};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use lictor_base::boolean::parse_bool;
 use lictor_base::json::{BadField, Object};
@@ -12,7 +12,7 @@ use lictor_local::meta::validate_meta;
 use uuid::Uuid;
 
 /// Shown instead of a token that the client may not see; never a real token.
-const HIDDEN: &str = "<hidden>";
+const REDACTED_TOKEN: &str = "<hidden>";
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read(context, call, Query::PreparedQueries)
@@ -21,9 +21,9 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 /// The leader draws the id.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let value = body::<QueryDefinition>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
-    if !object.string("ID").map_err(undecodable)?.is_empty() {
+    let value = parse_body::<QueryDefinition>(call)?;
+    let object = Object::of(&value).map_err(decode_error)?;
+    if !object.string("ID").map_err(decode_error)?.is_empty() {
         return Err(Reply::text(500, "ID must be empty when creating a new prepared query"));
     }
     let query = Box::new(definition(&object)?);
@@ -33,32 +33,32 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
 /// The id in the path is used; the one in the body is ignored.
 pub fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let id = writable(rest)?;
-    let value = body::<QueryDefinition>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
+    let id = id_to_modify(rest)?;
+    let value = parse_body::<QueryDefinition>(call)?;
+    let object = Object::of(&value).map_err(decode_error)?;
     let query = Box::new(PreparedQuery { id, ..definition(&object)? });
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Update(query)), WriteAnswer::Empty))
 }
 
 pub fn delete(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let id = writable(rest)?;
+    let id = id_to_modify(rest)?;
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Delete(id)), WriteAnswer::Empty))
 }
 
 pub fn get(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     // No query has the nil id, so text that is not an id finds none.
-    options::read(context, call, Query::PreparedQuery { id: session::id(present(id)?).unwrap_or_default() })
+    options::read(context, call, Query::PreparedQuery { id: session::id(require_id(id)?).unwrap_or_default() })
 }
 
 /// The query that would be executed.
 pub fn explain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    no_template(context, name)?;
-    options::read_now(context, call, Query::Explain { name: present(name)?.to_owned() })
+    reject_template_id(context, name)?;
+    options::read_now(context, call, Query::Explain { name: require_id(name)?.to_owned() })
 }
 
 /// A template is filled in from the name in the request, so it cannot be executed by its id.
-fn no_template(context: &Context<'_>, name: &str) -> Result<(), Reply> {
+fn reject_template_id(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     let query = session::id(name).and_then(|id| context.view.store.prepared(id));
     match query {
         Some(query) if query.template.prefix_match => {
@@ -69,12 +69,12 @@ fn no_template(context: &Context<'_>, name: &str) -> Result<(), Reply> {
 }
 
 pub fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    no_template(context, name)?;
+    reject_template_id(context, name)?;
     let given = |name: &str| call.params.get(name).filter(|text| !text.is_empty());
     let execution = Execution {
-        name: present(name)?.to_owned(),
+        name: require_id(name)?.to_owned(),
         near: given("near").unwrap_or_default().to_owned(),
-        agent: context.asked(call).to_string(),
+        agent: context.called_node(call).to_string(),
         source: options::client_address(call),
         connect: given("connect").map(connect).transpose()?.unwrap_or_default(),
         limit: given("limit").map(limit).transpose()?.unwrap_or_default(),
@@ -101,14 +101,14 @@ fn limit(text: &str) -> Result<usize, Reply> {
     text.parse::<i64>().map(|limit| usize::try_from(limit).unwrap_or(0)).map_err(bad)
 }
 
-fn present(rest: &str) -> Result<&str, Reply> {
+fn require_id(rest: &str) -> Result<&str, Reply> {
     if rest.is_empty() { Err(Reply::text(400, "Missing query ID")) } else { Ok(rest) }
 }
 
 /// The id of the query to change.
-fn writable(rest: &str) -> Result<Uuid, Reply> {
+fn id_to_modify(rest: &str) -> Result<Uuid, Reply> {
     let missing = || Reply::text(500, format!("Cannot modify non-existent prepared query: '{rest}'"));
-    session::id(present(rest)?).ok_or_else(missing)
+    session::id(require_id(rest)?).ok_or_else(missing)
 }
 
 fn invalid(cause: impl std::fmt::Display) -> Reply {
@@ -119,25 +119,25 @@ fn invalid(cause: impl std::fmt::Display) -> Reply {
 fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
     super::expansion::template(object)?;
     let read = || Ok::<_, BadField>((object.string("Name")?, object.string("Session")?, object.string("Token")?));
-    let (name, session, token) = read().map_err(undecodable)?;
-    let (kind, template) = template(object).map_err(undecodable)?;
-    let (service, nearest) = service(object).map_err(undecodable)?;
-    let dns = object.object("DNS").map_err(undecodable)?;
-    let ttl = dns.map_or_else(|| Ok(String::new()), |dns| dns.string("TTL")).map_err(undecodable)?;
+    let (name, session, token) = read().map_err(decode_error)?;
+    let (kind, template) = template(object).map_err(decode_error)?;
+    let (service, nearest) = service(object).map_err(decode_error)?;
+    let dns = object.object("DNS").map_err(decode_error)?;
+    let ttl = dns.map_or_else(|| Ok(String::new()), |dns| dns.string("TTL")).map_err(decode_error)?;
     if name.is_empty() && kind.is_empty() && session.is_empty() {
         return Err(invalid("Must be bound to a session"));
     }
-    if token == HIDDEN {
+    if token == REDACTED_TOKEN {
         let what = "it looks like a query definition with a redacted token was submitted";
         return Err(invalid(format!("Bad Token '{token}', {what}")));
     }
     if name.len() > PreparedQuery::NAME_MAX {
         return Err(invalid(format!("Name is longer than {} bytes", PreparedQuery::NAME_MAX)));
     }
-    let nearest = judged(&service, nearest)?;
+    let nearest = validate_service(&service, nearest)?;
     let query = PreparedQuery {
         name,
-        session: bound(&session)?,
+        session: bound_session(&session)?,
         token,
         template,
         service: ServiceQuery { failover: Failover { nearest, ..service.failover }, ..service },
@@ -154,7 +154,7 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
 }
 
 /// Validates the service of a query; returns the number of nearest datacenters for failover.
-fn judged(service: &ServiceQuery, nearest: i64) -> Result<u32, Reply> {
+fn validate_service(service: &ServiceQuery, nearest: i64) -> Result<u32, Reply> {
     if service.service.is_empty() {
         return Err(invalid("Must provide a Service name to query"));
     }
@@ -207,7 +207,7 @@ fn failover(service: &Object<'_>) -> Result<(Failover, i64), BadField> {
     Ok((failover, object.integer("NearestN")?.unwrap_or_default()))
 }
 
-fn bound(session: &str) -> Result<Option<Uuid>, Reply> {
+fn bound_session(session: &str) -> Result<Option<Uuid>, Reply> {
     if session.is_empty() {
         return Ok(None);
     }

@@ -70,13 +70,13 @@ pub fn text(refusal: &Refusal) -> String {
         Refusal::NumbersSpent => {
             "no sequential key can be created: all 10,000,000,000 numbers have been given".to_owned()
         }
-        Refusal::Acl(refusal) => of_acl(refusal),
+        Refusal::Acl(refusal) => acl_text(refusal),
         Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
         Refusal::Bridged => "only Consul may write this until `lictor migrate bridge finish`".to_owned(),
         Refusal::Secondary => "only the primary datacenter may write this; try again".to_owned(),
         Refusal::Unknown(TxnThing::Service(_, id)) => format!("Unknown service ID '{id}'"),
         Refusal::Unknown(TxnThing::Check(_, id)) => format!("Unknown check ID '{id}'"),
-        Refusal::Unknown(thing) => format!("{} doesn't exist", self::thing(thing)),
+        Refusal::Unknown(thing) => format!("{} doesn't exist", describe(thing)),
         Refusal::StaleSequencer { key, holder: Some(holder) } => {
             format!("stale sequencer: the lock on {key:?} is now held under the sequencer {holder}")
         }
@@ -103,7 +103,7 @@ fn too_few_instances(min_available: u64, remaining: &[(ServiceName, u64)]) -> St
     )
 }
 
-fn of_acl(refusal: &AclRefusal) -> String {
+fn acl_text(refusal: &AclRefusal) -> String {
     match refusal {
         AclRefusal::PolicyNameTaken(name) => format!("Invalid Policy: A Policy with Name {name:?} already exists"),
         AclRefusal::RoleNameTaken(name) => format!("Invalid Role: A Role with Name {name:?} already exists"),
@@ -126,9 +126,9 @@ fn of_acl(refusal: &AclRefusal) -> String {
 /// Consul's words for an operation of a transaction that failed.
 pub fn fault(fault: &TxnFault) -> String {
     match fault {
-        TxnFault::Missing(thing) => format!("{} doesn't exist", self::thing(thing)),
-        TxnFault::StaleSet(thing) => format!("failed to set {}, index is stale", self::thing(thing)),
-        TxnFault::StaleRemove(thing) => format!("failed to delete {}, index is stale", self::thing(thing)),
+        TxnFault::Missing(thing) => format!("{} doesn't exist", describe(thing)),
+        TxnFault::StaleSet(thing) => format!("failed to set {}, index is stale", describe(thing)),
+        TxnFault::StaleRemove(thing) => format!("failed to delete {}, index is stale", describe(thing)),
         TxnFault::KeyExists(key) => format!("key {key:?} exists"),
         TxnFault::NoIndex(key) => format!("failed to check index, key {key:?} doesn't exist"),
         TxnFault::OtherIndex { key, found, wanted } => {
@@ -148,7 +148,7 @@ pub fn fault(fault: &TxnFault) -> String {
     }
 }
 
-fn thing(thing: &TxnThing) -> String {
+fn describe(thing: &TxnThing) -> String {
     match thing {
         TxnThing::Key(key) => format!("key {key:?}"),
         TxnThing::Node(name) => format!("node {:?}", &**name),

@@ -1,7 +1,7 @@
 //! The bodies of `catalog/register` and `catalog/deregister`: parsed leniently, completed with defaults, and validated
 //! with Consul's error texts. A body that does not decode is answered with 400, one that is invalid with 500.
 
-use super::{Context, options, undecodable};
+use super::{Context, decode_error, options};
 use crate::call::{Call, Reply};
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::model::{
@@ -68,7 +68,7 @@ impl From<Bad> for Reply {
 
 /// The command that a registration's body asks for.
 pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Result<Register, Reply> {
-    let object = Object::of(body).map_err(undecodable)?;
+    let object = Object::of(body).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
     let register = read_register(&object)?;
     // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
@@ -110,8 +110,8 @@ fn known_services(store: &Store, register: &Register) -> Result<(), Bad> {
 
 /// The command that a deregistration's body asks for: the service, else the check, else the node.
 pub(super) fn deregister(context: &Context<'_>, call: &Call, body: &Value) -> Result<Deregister, Reply> {
-    let object = Object::of(body).map_err(undecodable)?;
-    object.unread(&["Token", "PeerName", "Address"]).map_err(undecodable)?;
+    let object = Object::of(body).map_err(decode_error)?;
+    object.unread(&["Token", "PeerName", "Address"]).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
     Ok(read_deregister(&object)?)
 }

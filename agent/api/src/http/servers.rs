@@ -26,13 +26,13 @@ pub(super) struct Servers<'a> {
     failure_tolerance: usize,
     /// How many servers must come back before anything can be written.
     missing: usize,
-    servers: Vec<Shown<'a>>,
+    servers: Vec<ServerRow<'a>>,
 }
 
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "ServerStanding")]
 #[serde(rename_all = "PascalCase")]
-struct Shown<'a> {
+struct ServerRow<'a> {
     #[serde(rename = "ID")]
     id: Uuid,
     node: &'a str,
@@ -52,10 +52,10 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     }
     let known_leader = Freshness::of(view, context.now).known_leader;
     let member = context.local.members.iter().find(|member| member.id == server.id);
-    let lives = server.id == context.facts.node_id
+    let is_alive = server.id == context.facts.node_id
         || member.is_some_and(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
     match view.store.server_state(&server.name) {
-        _ if !lives => ServerState::Silent,
+        _ if !is_alive => ServerState::Silent,
         _ if server.leader && known_leader => ServerState::Leads,
         Some((state, _)) if known_leader && !state.is_well() => state,
         _ => ServerState::Follows,
@@ -63,11 +63,11 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
 }
 
 /// How many voters may fail before there is no majority, and how many must come back before there is one.
-pub(super) fn spare<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clone) -> (usize, usize) {
+pub(super) fn quorum_margin<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clone) -> (usize, usize) {
     let voters = servers.filter(|(server, _)| server.voter);
     let majority = voters.clone().count() / 2 + 1;
-    let well = voters.filter(|(_, well)| *well).count();
-    (well.saturating_sub(majority), majority.saturating_sub(well))
+    let healthy = voters.filter(|(_, healthy)| *healthy).count();
+    (healthy.saturating_sub(majority), majority.saturating_sub(healthy))
 }
 
 /// The servers by the leader, or by this server if there is none or any may answer.
@@ -80,15 +80,15 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
     }
     let all: Vec<(&'a Server, ServerState)> =
         view.servers.iter().map(|server| (server, state(context, server))).collect();
-    let (failure_tolerance, lacking) = spare(all.iter().map(|(server, state)| (*server, state.is_well())));
-    let seen = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
-    let leader = seen.clone().find(|(_, state)| *state == ServerState::Leads);
+    let (failure_tolerance, missing) = quorum_margin(all.iter().map(|(server, state)| (*server, state.is_well())));
+    let visible = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
+    let leader = visible.clone().find(|(_, state)| *state == ServerState::Leads);
     let age = view.age(context.now).min(context.now.since(view.heard));
     let last_contact =
         wire::rfc3339(context.unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
     let shown = |(server, state): &(&'a Server, ServerState)| {
         let (state, behind) = wire::server_state(*state);
-        Shown { id: server.id, node: &server.name, voter: server.voter, state, behind }
+        ServerRow { id: server.id, node: &server.name, voter: server.voter, state, behind }
     };
     let answer = Servers {
         leader: leader.map_or("", |(server, _)| &server.name),
@@ -96,8 +96,8 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
         last_contact,
         failure_tolerance,
         // A server that lags may be unwell, and still be one of the majority.
-        missing: if known_leader { 0 } else { lacking },
-        servers: seen.map(shown).collect(),
+        missing: if known_leader { 0 } else { missing },
+        servers: visible.map(shown).collect(),
     };
     Ok(Plan::Answer(wire::reply(context, call, &answer)))
 }

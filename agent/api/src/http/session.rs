@@ -1,7 +1,7 @@
 //! `/v1/session/...`: sessions, which hold locks for as long as their owner is alive.
 
 use super::openapi::body::{ServiceCheckGiven, SessionRequest};
-use super::{Context, answer, body, options, undecodable};
+use super::{Context, answer, decode_error, options, parse_body};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use lictor_base::json::{GoDuration, Object};
 use lictor_base::time::{format_duration, parse_duration};
@@ -27,19 +27,19 @@ pub fn of_node(context: &Context<'_>, call: &Call, node: &str) -> Result<Plan, R
 
 pub fn info(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     // No session has the nil id, so text that is not an id finds none.
-    options::read(context, call, Query::Session { id: id(present(text)?).unwrap_or_default() })
+    options::read(context, call, Query::Session { id: id(require_session(text)?).unwrap_or_default() })
 }
 
 pub fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let id = id(present(text)?).ok_or_else(|| answer::no_session(text))?;
+    let id = id(require_session(text)?).ok_or_else(|| answer::no_session(text))?;
     Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
 }
 
 /// Unknown sessions count as destroyed.
 pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    Ok(match id(present(text)?) {
+    Ok(match id(require_session(text)?) {
         Some(id) => Plan::Write(Command::Session(SessionCommand::Destroy(id)), WriteAnswer::Boolean),
         None => Plan::Answer(answer::boolean(true, super::pretty(context.facts, call))),
     })
@@ -48,13 +48,13 @@ pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, R
 /// The leader draws the id.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let value = if call.body.is_empty() { Value::Null } else { body::<SessionRequest>(call)? };
-    let request: SessionRequest = Object::decode(&value).map_err(undecodable)?;
+    let value = if call.body.is_empty() { Value::Null } else { parse_body::<SessionRequest>(call)? };
+    let request: SessionRequest = Object::decode(&value).map_err(decode_error)?;
     let node = request.node.unwrap_or_default();
     let (node_checks, service_checks) = checks(request.node_checks, request.checks, request.service_checks);
     let session = Session {
         name: request.name.unwrap_or_default(),
-        node: if node.is_empty() { context.asked(call).clone() } else { node.into() },
+        node: if node.is_empty() { context.called_node(call).clone() } else { node.into() },
         node_checks,
         service_checks,
         lock_delay: lock_delay(request.lock_delay),
@@ -67,7 +67,7 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
 
 /// Why a text does not name a session.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoHolder {
+pub(super) enum SessionIdError {
     #[error("missing session")]
     Missing,
     #[error("invalid session {0:?}")]
@@ -75,11 +75,11 @@ pub(super) enum NoHolder {
 }
 
 /// The session that acquires or releases a lock.
-pub(super) fn holder(text: &str) -> Result<Uuid, NoHolder> {
+pub(super) fn holder(text: &str) -> Result<Uuid, SessionIdError> {
     if text.is_empty() {
-        return Err(NoHolder::Missing);
+        return Err(SessionIdError::Missing);
     }
-    id(text).ok_or_else(|| NoHolder::Invalid(text.to_owned()))
+    id(text).ok_or_else(|| SessionIdError::Invalid(text.to_owned()))
 }
 
 /// The id of a session or a prepared query, in the only form that Consul accepts.
@@ -87,29 +87,29 @@ pub(super) fn id(text: &str) -> Option<Uuid> {
     Uuid::try_parse(text).ok().filter(|_| text.len() == uuid::fmt::Hyphenated::LENGTH)
 }
 
-fn present(text: &str) -> Result<&str, Reply> {
+fn require_session(text: &str) -> Result<&str, Reply> {
     if text.is_empty() { Err(Reply::text(400, "Missing session")) } else { Ok(text) }
 }
 
 /// The checks that a session depends on: the node's `serfHealth`, unless `NodeChecks` or an empty list of `Checks`
 /// replaces it; those in `ServiceChecks`; and the rest of `Checks`, the older field.
 fn checks(
-    of_node: Option<Vec<String>>,
-    older: Option<Vec<String>>,
-    of_services: Vec<ServiceCheckGiven>,
+    node_checks: Option<Vec<String>>,
+    legacy: Option<Vec<String>>,
+    service_checks: Vec<ServiceCheckGiven>,
 ) -> (Vec<CheckId>, Vec<ServiceCheck>) {
-    let none = older.as_ref().is_some_and(Vec::is_empty);
-    let lives = || if none { Vec::new() } else { vec![SERF_HEALTH.to_owned()] };
-    let of_node: Vec<CheckId> = of_node.unwrap_or_else(lives).into_iter().map(CheckId::from).collect();
-    let mut of_services: Vec<_> = of_services
+    let is_legacy_empty = legacy.as_ref().is_some_and(Vec::is_empty);
+    let default_checks = || if is_legacy_empty { Vec::new() } else { vec![SERF_HEALTH.to_owned()] };
+    let node_checks: Vec<CheckId> = node_checks.unwrap_or_else(default_checks).into_iter().map(CheckId::from).collect();
+    let mut service_checks: Vec<_> = service_checks
         .into_iter()
         .map(|check| ServiceCheck { id: check.id.unwrap_or_default().into(), namespace: check.namespace })
         .collect();
-    let older = older.unwrap_or_default();
-    if older.iter().any(|id| !of_node.iter().any(|named| **named == **id)) {
-        of_services.extend(older.into_iter().map(|id| ServiceCheck::older(id.into())));
+    let legacy = legacy.unwrap_or_default();
+    if legacy.iter().any(|id| !node_checks.iter().any(|named| **named == **id)) {
+        service_checks.extend(legacy.into_iter().map(|id| ServiceCheck::legacy(id.into())));
     }
-    (of_node, of_services)
+    (node_checks, service_checks)
 }
 
 /// A number below 1000 means seconds, a larger one nanoseconds.

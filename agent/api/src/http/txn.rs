@@ -5,8 +5,8 @@
 
 use super::openapi::body as b;
 use super::registration::{self, Bad};
-use super::session::{self, NoHolder};
-use super::{Context, answer, lock, options, refusal, value, wire};
+use super::session::{self, SessionIdError};
+use super::{Context, answer, lock, options, parse_body_with, refusal, wire};
 use crate::acl::{self, Speaker};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use base64::DecodeError;
@@ -22,89 +22,89 @@ use uuid::Uuid;
 const OPS_MAX: usize = 128;
 
 /// Why an operation could not be read.
-enum Wrong {
+enum OperationError {
     /// The whole body is refused.
     Body(Reply),
     /// An operation has the wrong shape, so that the whole body is refused.
-    Shape(String),
+    Malformed(String),
     /// This operation is invalid; the others are still validated.
-    Op(Unfit),
+    Op(ValidationError),
 }
 
 /// Why an operation is invalid, regardless of the state.
 #[derive(Debug, thiserror::Error)]
-enum Unfit {
+enum ValidationError {
     #[error("no operation specified")]
-    Nothing,
+    Empty,
     #[error("unknown {kind} operation: {verb}")]
     Verb { kind: &'static str, verb: String },
     #[error("Must provide {0}")]
-    Nameless(&'static str),
+    MissingName(&'static str),
     #[error(transparent)]
-    NoHolder(#[from] NoHolder),
+    SessionIdError(#[from] SessionIdError),
     #[error(transparent)]
     Row(Bad),
 }
 
-impl From<Unfit> for Wrong {
-    fn from(unfit: Unfit) -> Self {
-        Self::Op(unfit)
+impl From<ValidationError> for OperationError {
+    fn from(invalid: ValidationError) -> Self {
+        Self::Op(invalid)
     }
 }
 
-impl From<BadField> for Wrong {
+impl From<BadField> for OperationError {
     fn from(bad: BadField) -> Self {
-        Self::Shape(bad.to_string())
+        Self::Malformed(bad.to_string())
     }
 }
 
-impl From<Bad> for Wrong {
+impl From<Bad> for OperationError {
     fn from(bad: Bad) -> Self {
         match bad {
             Bad::Field(bad) => bad.into(),
-            bad => Self::Op(Unfit::Row(bad)),
+            bad => Self::Op(ValidationError::Row(bad)),
         }
     }
 }
 
-fn unparsable(cause: impl std::fmt::Display) -> Reply {
+fn parse_error(cause: impl std::fmt::Display) -> Reply {
     Reply::text(400, format!("Failed to parse body: {cause}"))
 }
 
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let fence = lock::fence(call)?;
-    let body = value::<b::Operation>(call, |cause| unparsable(cause))?;
-    let list = body.as_array().ok_or_else(|| unparsable("expected a list of operations"))?;
+    let body = parse_body_with::<b::Operation>(call, |cause| parse_error(cause))?;
+    let list = body.as_array().ok_or_else(|| parse_error("expected a list of operations"))?;
     if list.len() > OPS_MAX {
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", list.len());
         return Err(Reply::text(413, text));
     }
     let mut ops = Vec::with_capacity(list.len());
-    let mut places = Vec::new();
-    let mut unfit = Vec::new();
-    for (at, value) in list.iter().enumerate() {
+    let mut positions = Vec::new();
+    let mut invalid = Vec::new();
+    for (position, value) in list.iter().enumerate() {
         match operation(context, value) {
             Ok(op) => {
                 ops.push(op);
-                places.push(at);
+                positions.push(position);
             }
-            Err(Wrong::Op(cause)) => unfit.push((at, cause.to_string())),
-            Err(Wrong::Shape(cause)) => return Err(unparsable(format!("operation {at}: {cause}"))),
-            Err(Wrong::Body(reply)) => return Err(reply),
+            Err(OperationError::Op(cause)) => invalid.push((position, cause.to_string())),
+            Err(OperationError::Malformed(cause)) => return Err(parse_error(format!("operation {position}: {cause}"))),
+            Err(OperationError::Body(reply)) => return Err(reply),
         }
     }
-    if !unfit.is_empty() {
+    if !invalid.is_empty() {
         if !context.view.leading {
             return Ok(Plan::Leader);
         }
         let others = failures(&context.view.store, ops, context.speaker);
-        unfit.extend(others.iter().map(|failure| (places[failure.op], refusal::fault(&failure.fault))));
-        unfit.sort_by_key(|(at, _)| *at);
+        invalid.extend(others.iter().map(|failure| (positions[failure.op], refusal::fault(&failure.fault))));
+        invalid.sort_by_key(|(position, _)| *position);
         let pretty = super::pretty(context.facts, call);
-        return Ok(Plan::Answer(answer::with_missing_rule(wire::transaction_failed(unfit, pretty).into(), &others)));
+        return Ok(Plan::Answer(answer::with_missing_rule(wire::transaction_failed(invalid, pretty).into(), &others)));
     }
-    match looks(&ops).filter(|_| fence.is_none()) {
+    match read_only_lookups(&ops).filter(|_| fence.is_none()) {
         Some(looks) => options::read_now(context, call, Query::Txn { looks }),
         None => Ok(Plan::Write(Command::Txn(Txn { fence, ops }), WriteAnswer::Results)),
     }
@@ -138,7 +138,7 @@ fn may_fail(look: &TxnLook, may: &dyn Authorizer) -> bool {
 }
 
 /// The operations of a transaction, if all of them only read.
-fn looks(ops: &[TxnOp]) -> Option<Vec<TxnLook>> {
+fn read_only_lookups(ops: &[TxnOp]) -> Option<Vec<TxnLook>> {
     let look = |op: &TxnOp| match op {
         TxnOp::Look(look) => Some(look.clone()),
         TxnOp::Kv(_) | TxnOp::Put(..) | TxnOp::Remove(..) => None,
@@ -146,41 +146,41 @@ fn looks(ops: &[TxnOp]) -> Option<Vec<TxnLook>> {
     ops.iter().map(look).collect()
 }
 
-fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, Wrong> {
+fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, OperationError> {
     let object = Object::of(value)?;
-    if let Some(op) = object.decode_field("KV").map_err(|bad| Wrong::Shape(bad.to_string()))? {
-        on_key(op, context.facts.config.limits.kv_max_value_size)
+    if let Some(op) = object.decode_field("KV").map_err(|bad| OperationError::Malformed(bad.to_string()))? {
+        key_operation(op, context.facts.config.limits.kv_max_value_size)
     } else if let Some(op) = object.object("Node")? {
-        on_node(context, &op)
+        node_operation(context, &op)
     } else if let Some(op) = object.object("Service")? {
-        on_service(&op)
+        service_operation(&op)
     } else if let Some(op) = object.object("Check")? {
-        on_check(&op)
+        check_operation(&op)
     } else {
-        Err(Unfit::Nothing.into())
+        Err(ValidationError::Empty.into())
     }
 }
 
-fn on_key(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Wrong> {
+fn key_operation(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, OperationError> {
     let verb = op.verb;
     let key = op.key.unwrap_or_default();
     let holder = op.session.unwrap_or_default();
     let flags = op.flags.unwrap_or_default();
     let index = Index(op.index.unwrap_or_default());
     let value = lictor_config::encoding::base64(&op.value).map_err(|bad| {
-        let at = match bad {
-            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
+        let position = match bad {
+            DecodeError::InvalidByte(position, _) | DecodeError::InvalidLastSymbol { offset: position, .. } => position,
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => op.value.len() / 4 * 4,
         };
-        Wrong::Shape(format!("illegal base64 data at input byte {at}"))
+        OperationError::Malformed(format!("illegal base64 data at input byte {position}"))
     })?;
     if value.len() > value_max {
         let text = format!("Value for key {key:?} is too large ({} > {value_max} bytes)", value.len());
-        return Err(Wrong::Body(Reply::text(413, text)));
+        return Err(OperationError::Body(Reply::text(413, text)));
     }
     let value = Bytes::from(value);
-    let key = if matches!(verb.as_str(), "get-tree" | "delete-tree") { key } else { named(key, "key")? };
-    let by = |text: &str| session::holder(text).map_err(Unfit::from);
+    let key = if matches!(verb.as_str(), "get-tree" | "delete-tree") { key } else { require_name(key, "key")? };
+    let parse_session = |text: &str| session::holder(text).map_err(ValidationError::from);
     Ok(match verb.as_str() {
         "get" => TxnOp::Look(TxnLook::Key(key)),
         "get-or-empty" => TxnOp::Look(TxnLook::KeyOrEmpty(key)),
@@ -192,12 +192,12 @@ fn on_key(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Wrong> {
         "cas" => TxnOp::Kv(KvCommand::Cas { key, value, flags, index }),
         // No session has the nil id. Consul lets the state refuse it, so that other failures are reported too.
         "lock" if holder.is_empty() => TxnOp::Kv(KvCommand::Acquire { key, value, flags, session: Uuid::nil() }),
-        "lock" => TxnOp::Kv(KvCommand::Acquire { key, value, flags, session: by(&holder)? }),
-        "unlock" => TxnOp::Kv(KvCommand::Release { key, value, flags, session: by(&holder)? }),
+        "lock" => TxnOp::Kv(KvCommand::Acquire { key, value, flags, session: parse_session(&holder)? }),
+        "unlock" => TxnOp::Kv(KvCommand::Release { key, value, flags, session: parse_session(&holder)? }),
         "delete" => TxnOp::Kv(KvCommand::Delete { key }),
         "delete-cas" => TxnOp::Kv(KvCommand::DeleteCas { key, index }),
         "delete-tree" => TxnOp::Kv(KvCommand::DeleteTree { prefix: key }),
-        _ => return Err(Unfit::Verb { kind: "KV", verb }.into()),
+        _ => return Err(ValidationError::Verb { kind: "KV", verb }.into()),
     })
 }
 
@@ -208,7 +208,7 @@ enum Verb {
     Remove(Option<Index>),
 }
 
-fn verb(op: &Object<'_>, row: &Object<'_>, kind: &'static str) -> Result<Verb, Wrong> {
+fn verb(op: &Object<'_>, row: &Object<'_>, kind: &'static str) -> Result<Verb, OperationError> {
     let verb = op.string("Verb")?;
     let index = Index(row.number("ModifyIndex", u64::MAX)?.unwrap_or_default());
     Ok(match verb.as_str() {
@@ -217,33 +217,33 @@ fn verb(op: &Object<'_>, row: &Object<'_>, kind: &'static str) -> Result<Verb, W
         "cas" => Verb::Put(Some(index)),
         "delete" => Verb::Remove(None),
         "delete-cas" => Verb::Remove(Some(index)),
-        _ => return Err(Unfit::Verb { kind, verb }.into()),
+        _ => return Err(ValidationError::Verb { kind, verb }.into()),
     })
 }
 
 /// The row of an operation.
-fn row<'a>(op: &Object<'a>, name: &str) -> Result<Object<'a>, Wrong> {
-    Ok(op.object(name)?.ok_or(Unfit::Nothing)?)
+fn row<'a>(op: &Object<'a>, name: &str) -> Result<Object<'a>, OperationError> {
+    Ok(op.object(name)?.ok_or(ValidationError::Empty)?)
 }
 
 /// The first of these fields that is not empty.
-fn first(row: &Object<'_>, names: [&str; 2]) -> Result<String, Wrong> {
+fn id_or_name(row: &Object<'_>, names: [&str; 2]) -> Result<String, OperationError> {
     let [id, name] = names;
     let id = row.string(id)?;
     Ok(if id.is_empty() { row.string(name)? } else { id })
 }
 
-fn named(name: String, what: &'static str) -> Result<String, Unfit> {
-    if name.is_empty() { Err(Unfit::Nameless(what)) } else { Ok(name) }
+fn require_name(name: String, what: &'static str) -> Result<String, ValidationError> {
+    if name.is_empty() { Err(ValidationError::MissingName(what)) } else { Ok(name) }
 }
 
-fn on_node(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Wrong> {
+fn node_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, OperationError> {
     let row = row(op, "Node")?;
-    options::own_datacenter(context, &row.string("Datacenter")?).map_err(Wrong::Body)?;
+    options::own_datacenter(context, &row.string("Datacenter")?).map_err(OperationError::Body)?;
     let verb = verb(op, &row, "node")?;
     let node = registration::node(&row)?;
     if node.name.is_empty() && !(matches!(verb, Verb::Get) && node.id.is_some()) {
-        return Err(Unfit::Nameless("node").into());
+        return Err(ValidationError::MissingName("node").into());
     }
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Node(node.id, node.name)),
@@ -252,15 +252,15 @@ fn on_node(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Wrong> {
     })
 }
 
-fn on_service(op: &Object<'_>) -> Result<TxnOp, Wrong> {
+fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     let row = row(op, "Service")?;
     let verb = verb(op, &row, "service")?;
     // Decode the whole row, even where only its name is used, so that a wrong type is always refused.
     let service = registration::read_service(&row)?;
     let node = op.string("Node")?;
-    let id = first(&row, ["ID", "Service"])?;
-    let node = named(node, "node")?;
-    let id = named(id, "service name or ID")?;
+    let id = id_or_name(&row, ["ID", "Service"])?;
+    let node = require_name(node, "node")?;
+    let id = require_name(id, "service name or ID")?;
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Service(node.into(), id.into())),
         Verb::Put(index) => {
@@ -270,14 +270,14 @@ fn on_service(op: &Object<'_>) -> Result<TxnOp, Wrong> {
     })
 }
 
-fn on_check(op: &Object<'_>) -> Result<TxnOp, Wrong> {
+fn check_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     let row = row(op, "Check")?;
     let verb = verb(op, &row, "check")?;
     let check = registration::read_check(&row)?;
     let node = row.string("Node")?;
-    let id = first(&row, ["CheckID", "Name"])?;
-    let node = named(node, "node")?;
-    let id = named(id, "check name or CheckID")?;
+    let id = id_or_name(&row, ["CheckID", "Name"])?;
+    let node = require_name(node, "node")?;
+    let id = require_name(id, "check name or CheckID")?;
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {

@@ -1,6 +1,6 @@
 //! `/v1/internal/ui/...`: the data of Consul's web page, for the page and for tools that read the same endpoints.
 
-use super::{Context, named, options};
+use super::{Context, options, require_name};
 use crate::call::filter::shape::{self, Fields};
 use crate::call::{Call, Consistency, Encoding, Form, Plan, Read, Reply};
 use lictor_catalog::query::SummaryQuery;
@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 /// All nodes, each with its services and checks.
 pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    everything(context, call, Form::Plain, Some(shape::NODE_DUMP))
+    read_all_nodes(context, call, Form::Plain, Some(shape::NODE_DUMP))
 }
 
 /// One node with its services and checks.
 pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let name = named(name, "Missing node name")?;
+    let name = require_name(name, "Missing node name")?;
     read(context, call, Query::Dump { node: Some(name) }, Encoding::default())
 }
 
@@ -26,12 +26,12 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 
 /// The number of nodes, instances and checks in each state.
 pub fn overview(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    everything(context, call, Form::Overview, None)
+    read_all_nodes(context, call, Form::Overview, None)
 }
 
 /// The services that a service is a client of, and its own clients.
 pub fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let service = named(name, "Missing service name")?;
+    let service = require_name(name, "Missing service name")?;
     let kind = call.params.get("kind").ok_or_else(|| Reply::text(400, "Missing service kind"))?;
     let gateway = match kind {
         "" => false,
@@ -44,19 +44,19 @@ pub fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, 
 
 /// A summary of each service behind a gateway.
 pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let gateway = named(name, "Missing gateway name")?;
+    let gateway = require_name(name, "Missing gateway name")?;
     summary(context, call, Some(gateway), Encoding { form: Form::Services, ..Encoding::default() })
 }
 
 /// The intentions about the services behind a gateway.
 pub(super) fn gateway_intentions(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let query = MeshQuery::GatewayIntentions(named(name, "Missing gateway name")?);
+    let query = MeshQuery::GatewayIntentions(require_name(name, "Missing gateway name")?);
     read(context, call, Query::Mesh(query), Encoding::default())
 }
 
 /// The services that another cluster may see: there is no other cluster.
 pub fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    everything(context, call, Form::Absent, None)
+    read_all_nodes(context, call, Form::Absent, None)
 }
 
 /// The proxy to a metrics server: none can be configured.
@@ -70,7 +70,7 @@ fn summary(context: &Context<'_>, call: &Call, subject: Option<String>, encoding
     read(context, call, Query::Mesh(MeshQuery::Summary(SummaryQuery { subject, allows_by_default })), encoding)
 }
 
-fn everything(context: &Context<'_>, call: &Call, form: Form, fields: Option<Fields>) -> Result<Plan, Reply> {
+fn read_all_nodes(context: &Context<'_>, call: &Call, form: Form, fields: Option<Fields>) -> Result<Plan, Reply> {
     let filter = fields.map(|fields| options::filter(call, fields)).transpose()?.flatten().map(Arc::new);
     read(context, call, Query::Dump { node: None }, Encoding { form, filter, ..Encoding::default() })
 }

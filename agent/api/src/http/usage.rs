@@ -65,18 +65,18 @@ impl From<&Store> for Usage {
             service_instances: sizes.instances,
             ..Self::default()
         };
-        let of_mesh = &mut usage.connect_service_instances;
+        let mesh = &mut usage.connect_service_instances;
         for service in store.services() {
             match service.kind {
                 ServiceKind::Typical => {
                     usage.billable_service_instances += u64::from(*service.name != *"consul");
-                    of_mesh.connect_native += u64::from(service.connect.native);
+                    mesh.connect_native += u64::from(service.connect.native);
                 }
-                ServiceKind::ConnectProxy => of_mesh.connect_proxy += 1,
-                ServiceKind::MeshGateway => of_mesh.mesh_gateway += 1,
-                ServiceKind::TerminatingGateway => of_mesh.terminating_gateway += 1,
-                ServiceKind::IngressGateway => of_mesh.ingress_gateway += 1,
-                ServiceKind::ApiGateway => of_mesh.api_gateway += 1,
+                ServiceKind::ConnectProxy => mesh.connect_proxy += 1,
+                ServiceKind::MeshGateway => mesh.mesh_gateway += 1,
+                ServiceKind::TerminatingGateway => mesh.terminating_gateway += 1,
+                ServiceKind::IngressGateway => mesh.ingress_gateway += 1,
+                ServiceKind::ApiGateway => mesh.api_gateway += 1,
             }
         }
         usage

@@ -121,7 +121,8 @@ pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     options::here(context, call)?;
     let config = &context.facts.config;
     let is_secondary = primary(config, &context.view.store) != config.datacenter;
-    let needs_leader = is_secondary || (is_federated(context) && is_own_route(call) && context.view.leader.is_some());
+    let needs_leader =
+        is_secondary || (is_federated(context) && is_operator_route(call) && context.view.leader.is_some());
     Ok(match needs_leader {
         false => Plan::Answer(replication_status(context, call, &WanStatus::default())),
         true if context.view.leading => topic(WanTopic::Replication),
@@ -130,7 +131,7 @@ pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 }
 
 /// Whether it is not Consul's `/v1/acl/replication`, which needs no token.
-fn is_own_route(call: &Call) -> bool {
+fn is_operator_route(call: &Call) -> bool {
     call.path.starts_with("/v1/operator/")
 }
 
@@ -195,11 +196,11 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
     let ReplicationStatus { confirmed, success_unix_ms, error, conflicts, returned, .. } = &status.replication;
     let copy = context.view.store.replication();
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
-    let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::NEVER.to_owned(), wire::rfc3339);
+    let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::ZERO_TIME.to_owned(), wire::rfc3339);
     let enabled = confirmed.is_some();
-    let is_own_route = is_own_route(call);
+    let is_operator_route = is_operator_route(call);
     // Conflicts name policies and tokens.
-    let may_read = is_own_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
+    let may_read = is_operator_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
     let shown = Replication {
         enabled,
         running: enabled && copy.is_some(),
@@ -215,10 +216,11 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
             .replication
             .lag(context.now)
             .map(|lag| lag.as_secs())
-            .filter(|lag| is_own_route || *lag > 0),
+            .filter(|lag| is_operator_route || *lag > 0),
         returned_tokens: Some(returned.len()).filter(|count| *count > 0),
-        configured_primary: (is_own_route && status.names_primary).then_some(&context.facts.config.primary_datacenter),
-        secondaries: if is_own_route { &status.secondaries } else { &[] },
+        configured_primary: (is_operator_route && status.names_primary)
+            .then_some(&context.facts.config.primary_datacenter),
+        secondaries: if is_operator_route { &status.secondaries } else { &[] },
         conflicts: if may_read { conflicts } else { &[] },
     };
     wire::reply(context, call, &shown)

@@ -8,7 +8,7 @@ mod cache;
 mod parse;
 pub mod shape;
 
-use parse::Parsed;
+use parse::Expr;
 use regex_lite::Regex;
 use serde::Serialize;
 use serde_json::Value;
@@ -27,7 +27,7 @@ const TREE_BYTES: usize = 16;
 /// Why an expression was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Failed to create boolean expression evaluator: {0}")]
-pub struct BadFilter(Fault);
+pub struct BadFilter(CompileError);
 
 impl BadFilter {
     /// What is wrong, by itself.
@@ -37,11 +37,11 @@ impl BadFilter {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum Fault {
+enum CompileError {
     #[error("the expression has {0} bytes, {LENGTH_MAX} are allowed")]
     TooLong(usize),
     #[error("{0}")]
-    Syntax(#[from] parse::Fault),
+    Syntax(#[from] parse::SyntaxError),
     #[error("Selector \"{selector}\" is not valid: {cause}")]
     Selector { selector: String, cause: shape::Unknown },
     #[error("Invalid match operator \"{operator}\" for selector \"{selector}\", which is {shape}")]
@@ -91,7 +91,7 @@ struct Match {
     path: Vec<Step>,
     /// `!=`, `not in`, `is not empty`, …
     negated: bool,
-    test: Test,
+    predicate: Predicate,
 }
 
 /// One step of a selector into a row.
@@ -104,7 +104,7 @@ struct Step {
 
 /// The comparison with a selected value, parsed for its shape.
 #[derive(Clone, Debug)]
-enum Test {
+enum Predicate {
     Text(String),
     Number(i64),
     Bool(bool),
@@ -121,11 +121,11 @@ impl Filter {
     /// [`BadFilter`], with the place in the expression where there is one.
     pub fn compile(source: &str, fields: Fields) -> Result<Self, BadFilter> {
         if source.len() > LENGTH_MAX {
-            return Err(BadFilter(Fault::TooLong(source.len())));
+            return Err(BadFilter(CompileError::TooLong(source.len())));
         }
-        let parsed = parse::parse(source).map_err(|fault| BadFilter(fault.into()))?;
+        let parsed = parse::parse(source).map_err(|error| BadFilter(error.into()))?;
         let mut budget = PATTERNS_MAX;
-        let root = Arc::new(node(parsed, fields, &mut budget).map_err(BadFilter)?);
+        let root = Arc::new(compile_node(parsed, fields, &mut budget).map_err(BadFilter)?);
         let size = SIZE_MIN + TREE_BYTES * source.len() + (PATTERNS_MAX - budget);
         Ok(Self { source: source.into(), fields, root, size })
     }
@@ -139,54 +139,60 @@ impl Filter {
     /// Whether the filter keeps a row, given as it would be sent.
     pub fn keeps<T: Serialize>(&self, row: &T) -> bool {
         // Rows are our own types, whose keys are strings: they always serialise to JSON.
-        serde_json::to_value(row).is_ok_and(|row| self.root.holds(&row))
+        serde_json::to_value(row).is_ok_and(|row| self.root.matches(&row))
     }
 }
 
-fn node(parsed: Parsed, fields: Fields, budget: &mut usize) -> Result<Node, Fault> {
-    let mut each =
-        |parts: Vec<Parsed>| parts.into_iter().map(|part| node(part, fields, budget)).collect::<Result<Vec<_>, _>>();
+fn compile_node(parsed: Expr, fields: Fields, budget: &mut usize) -> Result<Node, CompileError> {
+    let mut compile_all = |parts: Vec<Expr>| {
+        parts.into_iter().map(|part| compile_node(part, fields, budget)).collect::<Result<Vec<_>, _>>()
+    };
     Ok(match parsed {
-        Parsed::All(parts) => Node::All(each(parts)?),
-        Parsed::Any(parts) => Node::Any(each(parts)?),
-        Parsed::Not(inner) => Node::Not(Box::new(node(*inner, fields, budget)?)),
-        Parsed::Match { path, operator, negated, value } => {
+        Expr::All(parts) => Node::All(compile_all(parts)?),
+        Expr::Any(parts) => Node::Any(compile_all(parts)?),
+        Expr::Not(inner) => Node::Not(Box::new(compile_node(*inner, fields, budget)?)),
+        Expr::Match { path, operator, negated, value } => {
             let selector = path.join(".");
-            let (path, shape) =
-                shape::find(fields, path).map_err(|cause| Fault::Selector { selector: selector.clone(), cause })?;
-            Node::Match(Match { path, negated, test: test(operator, value, shape, selector, budget)? })
+            let (path, shape) = shape::find(fields, path)
+                .map_err(|cause| CompileError::Selector { selector: selector.clone(), cause })?;
+            Node::Match(Match {
+                path,
+                negated,
+                predicate: compile_predicate(operator, value, shape, selector, budget)?,
+            })
         }
     })
 }
 
-fn test(
+fn compile_predicate(
     operator: parse::Operator,
     value: String,
     shape: &'static Shape,
     selector: String,
     budget: &mut usize,
-) -> Result<Test, Fault> {
+) -> Result<Predicate, CompileError> {
     use parse::Operator as O;
-    let misfit = |selector| Fault::Operator { operator: operator.as_str(), selector, shape: shape.as_str() };
+    let unsupported =
+        |selector| CompileError::Operator { operator: operator.as_str(), selector, shape: shape.as_str() };
     match (operator, shape) {
-        (O::Equal, Shape::Text) => Ok(Test::Text(value)),
+        (O::Equal, Shape::Text) => Ok(Predicate::Text(value)),
         (O::Equal, Shape::Number) => match value.parse() {
-            Ok(number) => Ok(Test::Number(number)),
-            Err(_) => Err(Fault::Value { value, selector, shape: shape.as_str() }),
+            Ok(number) => Ok(Predicate::Number(number)),
+            Err(_) => Err(CompileError::Value { value, selector, shape: shape.as_str() }),
         },
         (O::Equal, Shape::Bool) => match value.parse() {
-            Ok(flag) => Ok(Test::Bool(flag)),
-            Err(_) => Err(Fault::Value { value, selector, shape: shape.as_str() }),
+            Ok(flag) => Ok(Predicate::Bool(flag)),
+            Err(_) => Err(CompileError::Value { value, selector, shape: shape.as_str() }),
         },
-        (O::Contains, Shape::Text | Shape::Texts | Shape::Map(_)) => Ok(Test::Contains(value)),
-        (O::Empty, Shape::Text | Shape::Texts | Shape::Map(_) | Shape::Rows(_)) => Ok(Test::Empty),
-        (O::Matches, Shape::Text | Shape::Texts) => pattern(value, budget).map(Test::Matches),
-        _ => Err(misfit(selector)),
+        (O::Contains, Shape::Text | Shape::Texts | Shape::Map(_)) => Ok(Predicate::Contains(value)),
+        (O::Empty, Shape::Text | Shape::Texts | Shape::Map(_) | Shape::Rows(_)) => Ok(Predicate::Empty),
+        (O::Matches, Shape::Text | Shape::Texts) => compile_regex(value, budget).map(Predicate::Matches),
+        _ => Err(unsupported(selector)),
     }
 }
 
 /// Compiles a pattern, and takes its memory from the budget.
-fn pattern(pattern: String, budget: &mut usize) -> Result<Regex, Fault> {
+fn compile_regex(pattern: String, budget: &mut usize) -> Result<Regex, CompileError> {
     let build = |pattern: &str, limit| regex_lite::RegexBuilder::new(pattern).size_limit(limit).build();
     // The library reports neither the size of a pattern nor the kind of an error, so both are found by trial.
     let too_large = build("a", 0).err();
@@ -195,46 +201,47 @@ fn pattern(pattern: String, budget: &mut usize) -> Result<Regex, Fault> {
         match build(&pattern, limit) {
             Ok(regex) => {
                 // Matching takes as much again for each group.
-                *budget = budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(Fault::Budget)?;
+                *budget =
+                    budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(CompileError::Budget)?;
                 return Ok(regex);
             }
             Err(cause) if Some(&cause) == too_large.as_ref() => limit += limit / 4,
-            Err(cause) => return Err(Fault::Pattern { pattern, cause: cause.to_string() }),
+            Err(cause) => return Err(CompileError::Pattern { pattern, cause: cause.to_string() }),
         }
     }
-    Err(Fault::Budget)
+    Err(CompileError::Budget)
 }
 
 impl Node {
-    fn holds(&self, row: &Value) -> bool {
+    fn matches(&self, row: &Value) -> bool {
         match self {
-            Self::All(parts) => parts.iter().all(|part| part.holds(row)),
-            Self::Any(parts) => parts.iter().any(|part| part.holds(row)),
-            Self::Not(inner) => !inner.holds(row),
-            Self::Match(one) => one.holds(row, &one.path),
+            Self::All(parts) => parts.iter().all(|part| part.matches(row)),
+            Self::Any(parts) => parts.iter().any(|part| part.matches(row)),
+            Self::Not(inner) => !inner.matches(row),
+            Self::Match(one) => one.matches(row, &one.path),
         }
     }
 }
 
 impl Match {
     /// In a list of objects, one matching element is enough.
-    fn holds(&self, value: &Value, path: &[Step]) -> bool {
+    fn matches(&self, value: &Value, path: &[Step]) -> bool {
         match (value, path.split_first()) {
-            (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.holds(element, path)),
+            (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.matches(element, path)),
             (value, Some((step, rest))) => match value.get(&step.name) {
-                Some(inner) => self.holds(inner, rest),
+                Some(inner) => self.matches(inner, rest),
                 // A missing key equals nothing, not even the empty string.
-                None if step.key => matches!(self.test, Test::Empty) != self.negated,
-                None => self.test.of(&Value::Null) != self.negated,
+                None if step.key => matches!(self.predicate, Predicate::Empty) != self.negated,
+                None => self.predicate.accepts(&Value::Null) != self.negated,
             },
-            (leaf, None) => self.test.of(leaf) != self.negated,
+            (leaf, None) => self.predicate.accepts(leaf) != self.negated,
         }
     }
 }
 
-impl Test {
+impl Predicate {
     /// A field that is absent or null has its empty value.
-    fn of(&self, value: &Value) -> bool {
+    fn accepts(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Text(text), Value::String(found)) => text == found,
             (Self::Text(text), Value::Null) => text.is_empty(),

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 64;
 /// What is wrong, and where. Columns count characters from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("1:{column}: {what}")]
-pub(super) struct Fault {
+pub(super) struct SyntaxError {
     column: usize,
     what: String,
 }
@@ -41,7 +41,7 @@ impl Operator {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Parsed {
+pub(super) enum Expr {
     All(Vec<Self>),
     Any(Vec<Self>),
     Not(Box<Self>),
@@ -54,7 +54,7 @@ enum Token {
     Word(String),
     Text(String),
     /// `==`, `!=`, `(`, `)`, `[`, `]`, `.`
-    Sign(&'static str),
+    Punctuation(&'static str),
 }
 
 /// The left or right side of an operator.
@@ -65,35 +65,35 @@ enum Operand {
 }
 
 /// Parses an expression.
-pub(super) fn parse(source: &str) -> Result<Parsed, Fault> {
-    let mut parser = Parser { tokens: tokens(source)?, at: 0, depth: 0, end: source.chars().count() + 1 };
-    let parsed = parser.any()?;
+pub(super) fn parse(source: &str) -> Result<Expr, SyntaxError> {
+    let mut parser = Parser { tokens: tokenize(source)?, at: 0, depth: 0, end: source.chars().count() + 1 };
+    let parsed = parser.or_expr()?;
     match parser.peek() {
         None => Ok(parsed),
-        Some(_) => Err(parser.fault("expected \"and\", \"or\" or the end")),
+        Some(_) => Err(parser.error("expected \"and\", \"or\" or the end")),
     }
 }
 
-fn tokens(source: &str) -> Result<Vec<(usize, Token)>, Fault> {
-    let mut reader = Reader { rest: source.chars().peekable(), column: 0 };
+fn tokenize(source: &str) -> Result<Vec<(usize, Token)>, SyntaxError> {
+    let mut lexer = Lexer { rest: source.chars().peekable(), column: 0 };
     let mut tokens = Vec::new();
-    while let Some(first) = reader.next() {
-        let column = reader.column;
+    while let Some(first) = lexer.next() {
+        let column = lexer.column;
         let token = match first {
             c if c.is_whitespace() => continue,
-            '(' => Token::Sign("("),
-            ')' => Token::Sign(")"),
-            '[' => Token::Sign("["),
-            ']' => Token::Sign("]"),
-            '.' => Token::Sign("."),
-            '=' | '!' if reader.next() == Some('=') => Token::Sign(if first == '=' { "==" } else { "!=" }),
-            '=' | '!' => return Err(Fault { column, what: format!("expected {first}= here") }),
-            '`' => Token::Text(reader.raw()?),
-            '"' => Token::Text(reader.quoted()?),
-            c if c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '/') => Token::Word(reader.word(c)),
+            '(' => Token::Punctuation("("),
+            ')' => Token::Punctuation(")"),
+            '[' => Token::Punctuation("["),
+            ']' => Token::Punctuation("]"),
+            '.' => Token::Punctuation("."),
+            '=' | '!' if lexer.next() == Some('=') => Token::Punctuation(if first == '=' { "==" } else { "!=" }),
+            '=' | '!' => return Err(SyntaxError { column, what: format!("expected {first}= here") }),
+            '`' => Token::Text(lexer.raw()?),
+            '"' => Token::Text(lexer.quoted()?),
+            c if c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '/') => Token::Word(lexer.word(c)),
             other => {
                 let what = format!("{other:?} cannot stand here; put values in double quotes");
-                return Err(Fault { column, what });
+                return Err(SyntaxError { column, what });
             }
         };
         tokens.push((column, token));
@@ -102,31 +102,31 @@ fn tokens(source: &str) -> Result<Vec<(usize, Token)>, Fault> {
 }
 
 /// The characters of an expression, with the current column.
-struct Reader<'a> {
+struct Lexer<'a> {
     rest: Peekable<Chars<'a>>,
     column: usize,
 }
 
-impl Reader<'_> {
+impl Lexer<'_> {
     fn next(&mut self) -> Option<char> {
         self.column += 1;
         self.rest.next()
     }
 
-    fn raw(&mut self) -> Result<String, Fault> {
-        let begun = self.column;
+    fn raw(&mut self) -> Result<String, SyntaxError> {
+        let start = self.column;
         let mut text = String::new();
         loop {
             match self.next() {
                 Some('`') => return Ok(text),
                 Some(c) => text.push(c),
-                None => return Err(endless(begun, "raw string")),
+                None => return Err(unterminated(start, "raw string")),
             }
         }
     }
 
-    fn quoted(&mut self) -> Result<String, Fault> {
-        let begun = self.column;
+    fn quoted(&mut self) -> Result<String, SyntaxError> {
+        let start = self.column;
         let mut text = String::new();
         loop {
             match self.next() {
@@ -135,11 +135,11 @@ impl Reader<'_> {
                     Some(plain) => text.push(plain),
                     None => {
                         let what = r#"this escape is not known; there are \" \\ \n \r \t"#.to_owned();
-                        return Err(Fault { column: self.column, what });
+                        return Err(SyntaxError { column: self.column, what });
                     }
                 },
                 Some(c) => text.push(c),
-                None => return Err(endless(begun, "string")),
+                None => return Err(unterminated(start, "string")),
             }
         }
     }
@@ -158,8 +158,8 @@ impl Reader<'_> {
     }
 }
 
-fn endless(column: usize, what: &str) -> Fault {
-    Fault { column, what: format!("a {what} begins here and does not end") }
+fn unterminated(column: usize, what: &str) -> SyntaxError {
+    SyntaxError { column, what: format!("a {what} begins here and does not end") }
 }
 
 const fn unescape(escaped: char) -> Option<char> {
@@ -193,50 +193,50 @@ impl Parser {
         self.tokens.get(self.at).map(|(_, token)| token)
     }
 
-    fn fault(&self, what: impl Into<String>) -> Fault {
+    fn error(&self, what: impl Into<String>) -> SyntaxError {
         let column = self.tokens.get(self.at).map_or(self.end, |(column, _)| *column);
-        Fault { column, what: what.into() }
+        SyntaxError { column, what: what.into() }
     }
 
-    fn sign(&mut self, sign: &'static str) -> bool {
-        let found = matches!(self.peek(), Some(Token::Sign(found)) if *found == sign);
+    fn eat_punctuation(&mut self, symbol: &'static str) -> bool {
+        let found = matches!(self.peek(), Some(Token::Punctuation(found)) if *found == symbol);
         self.at += usize::from(found);
         found
     }
 
-    fn keyword(&mut self, keyword: &str) -> bool {
+    fn eat_keyword(&mut self, keyword: &str) -> bool {
         let found = matches!(self.peek(), Some(Token::Word(word)) if word == keyword);
         self.at += usize::from(found);
         found
     }
 
-    fn any(&mut self) -> Result<Parsed, Fault> {
-        let mut parts = vec![self.all()?];
-        while self.keyword("or") {
-            parts.push(self.all()?);
+    fn or_expr(&mut self) -> Result<Expr, SyntaxError> {
+        let mut parts = vec![self.and_expr()?];
+        while self.eat_keyword("or") {
+            parts.push(self.and_expr()?);
         }
-        Ok(if parts.len() == 1 { parts.remove(0) } else { Parsed::Any(parts) })
+        Ok(if parts.len() == 1 { parts.remove(0) } else { Expr::Any(parts) })
     }
 
-    fn all(&mut self) -> Result<Parsed, Fault> {
-        let mut parts = vec![self.not()?];
-        while self.keyword("and") {
-            parts.push(self.not()?);
+    fn and_expr(&mut self) -> Result<Expr, SyntaxError> {
+        let mut parts = vec![self.not_expr()?];
+        while self.eat_keyword("and") {
+            parts.push(self.not_expr()?);
         }
-        Ok(if parts.len() == 1 { parts.remove(0) } else { Parsed::All(parts) })
+        Ok(if parts.len() == 1 { parts.remove(0) } else { Expr::All(parts) })
     }
 
-    fn not(&mut self) -> Result<Parsed, Fault> {
+    fn not_expr(&mut self) -> Result<Expr, SyntaxError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(self.fault(format!("more than {DEPTH_MAX} levels of parentheses and not")));
+            return Err(self.error(format!("more than {DEPTH_MAX} levels of parentheses and not")));
         }
-        let parsed = if self.keyword("not") {
-            Parsed::Not(Box::new(self.not()?))
-        } else if self.sign("(") {
-            let inner = self.any()?;
-            if !self.sign(")") {
-                return Err(self.fault("expected \")\""));
+        let parsed = if self.eat_keyword("not") {
+            Expr::Not(Box::new(self.not_expr()?))
+        } else if self.eat_punctuation("(") {
+            let inner = self.or_expr()?;
+            if !self.eat_punctuation(")") {
+                return Err(self.error("expected \")\""));
             }
             inner
         } else {
@@ -246,72 +246,78 @@ impl Parser {
         Ok(parsed)
     }
 
-    fn comparison(&mut self) -> Result<Parsed, Fault> {
-        let begun = self.at;
+    fn comparison(&mut self) -> Result<Expr, SyntaxError> {
+        let start = self.at;
         let left = self.operand()?;
-        if self.sign("==") {
-            return self.selected(begun, left, Operator::Equal, false);
+        if self.eat_punctuation("==") {
+            return self.finish_comparison(start, left, Operator::Equal, false);
         }
-        if self.sign("!=") {
-            return self.selected(begun, left, Operator::Equal, true);
+        if self.eat_punctuation("!=") {
+            return self.finish_comparison(start, left, Operator::Equal, true);
         }
-        if self.keyword("is") {
-            let negated = self.keyword("not");
-            if !self.keyword("empty") {
-                return Err(self.fault("expected \"empty\""));
+        if self.eat_keyword("is") {
+            let negated = self.eat_keyword("not");
+            if !self.eat_keyword("empty") {
+                return Err(self.error("expected \"empty\""));
             }
-            let path = self.path(begun, left)?;
-            return Ok(Parsed::Match { path, operator: Operator::Empty, negated, value: String::new() });
+            let path = self.path(start, left)?;
+            return Ok(Expr::Match { path, operator: Operator::Empty, negated, value: String::new() });
         }
-        let negated = self.keyword("not");
-        if self.keyword("contains") {
-            return self.selected(begun, left, Operator::Contains, negated);
+        let negated = self.eat_keyword("not");
+        if self.eat_keyword("contains") {
+            return self.finish_comparison(start, left, Operator::Contains, negated);
         }
-        if self.keyword("matches") {
-            return self.selected(begun, left, Operator::Matches, negated);
+        if self.eat_keyword("matches") {
+            return self.finish_comparison(start, left, Operator::Matches, negated);
         }
-        if self.keyword("in") {
-            let value = self.value(begun, left)?;
+        if self.eat_keyword("in") {
+            let value = self.value(start, left)?;
             let at = self.at;
             let right = self.operand()?;
             let path = self.path(at, right)?;
-            return Ok(Parsed::Match { path, operator: Operator::Contains, negated, value });
+            return Ok(Expr::Match { path, operator: Operator::Contains, negated, value });
         }
-        Err(self.fault("expected an operator: ==, !=, is, in, contains or matches"))
+        Err(self.error("expected an operator: ==, !=, is, in, contains or matches"))
     }
 
     /// Parses the rest of a comparison that began with its selector.
-    fn selected(&mut self, begun: usize, left: Operand, operator: Operator, negated: bool) -> Result<Parsed, Fault> {
-        let path = self.path(begun, left)?;
+    fn finish_comparison(
+        &mut self,
+        start: usize,
+        left: Operand,
+        operator: Operator,
+        negated: bool,
+    ) -> Result<Expr, SyntaxError> {
+        let path = self.path(start, left)?;
         let at = self.at;
         let right = self.operand()?;
         let value = self.value(at, right)?;
-        Ok(Parsed::Match { path, operator, negated, value })
+        Ok(Expr::Match { path, operator, negated, value })
     }
 
-    fn operand(&mut self) -> Result<Operand, Fault> {
+    fn operand(&mut self) -> Result<Operand, SyntaxError> {
         let first = match self.peek() {
             Some(Token::Text(text)) => Operand::Text(text.clone()),
             Some(Token::Word(word)) => Operand::Selector(vec![word.clone()], word.clone()),
-            _ => return Err(self.fault("expected a selector or a value")),
+            _ => return Err(self.error("expected a selector or a value")),
         };
         self.at += 1;
         let Operand::Selector(mut path, mut written) = first else { return Ok(first) };
         loop {
-            if self.sign(".") {
+            if self.eat_punctuation(".") {
                 let Some(Token::Word(word)) = self.peek() else {
-                    return Err(self.fault("expected a name after the dot"));
+                    return Err(self.error("expected a name after the dot"));
                 };
                 written = written + "." + word;
                 path.push(word.clone());
                 self.at += 1;
-            } else if self.sign("[") {
+            } else if self.eat_punctuation("[") {
                 let Some(Token::Text(key)) = self.peek().cloned() else {
-                    return Err(self.fault("expected a key in double quotes"));
+                    return Err(self.error("expected a key in double quotes"));
                 };
                 self.at += 1;
-                if !self.sign("]") {
-                    return Err(self.fault("expected \"]\""));
+                if !self.eat_punctuation("]") {
+                    return Err(self.error("expected \"]\""));
                 }
                 // A value cannot contain a key in brackets.
                 written.clear();
@@ -322,28 +328,28 @@ impl Parser {
         }
     }
 
-    fn path(&self, at: usize, operand: Operand) -> Result<Vec<String>, Fault> {
+    fn path(&self, at: usize, operand: Operand) -> Result<Vec<String>, SyntaxError> {
         let column = self.tokens.get(at).map_or(self.end, |(column, _)| *column);
-        let fault = |what: &str| Fault { column, what: what.to_owned() };
+        let error = |what: &str| SyntaxError { column, what: what.to_owned() };
         match operand {
             Operand::Selector(path, _) if path.first().is_some_and(|word| is_identifier(word)) => Ok(path),
-            Operand::Selector(..) => Err(fault("a selector begins with a letter")),
+            Operand::Selector(..) => Err(error("a selector begins with a letter")),
             // RFC 6901.
             Operand::Text(text) => match text.strip_prefix('/') {
                 Some(pointer) => {
                     Ok(pointer.split('/').map(|part| part.replace("~1", "/").replace("~0", "~")).collect())
                 }
-                None => Err(fault("a selector has no quotes, or is a JSON pointer such as \"/Meta/version\"")),
+                None => Err(error("a selector has no quotes, or is a JSON pointer such as \"/Meta/version\"")),
             },
         }
     }
 
-    fn value(&self, at: usize, operand: Operand) -> Result<String, Fault> {
+    fn value(&self, at: usize, operand: Operand) -> Result<String, SyntaxError> {
         let column = self.tokens.get(at).map_or(self.end, |(column, _)| *column);
         match operand {
             Operand::Text(text) => Ok(text),
             Operand::Selector(_, written) if is_value(&written) => Ok(written),
-            Operand::Selector(..) => Err(Fault { column, what: "put this value in double quotes".to_owned() }),
+            Operand::Selector(..) => Err(SyntaxError { column, what: "put this value in double quotes".to_owned() }),
         }
     }
 }

@@ -1,15 +1,15 @@
 //! `/v1/agent/token/<name>`: gives the agent another token of its own.
 
-use super::enabled;
+use super::require_enabled;
 use crate::call::{Act, Call, Plan, Reply};
 use crate::http::openapi::acl::AgentTokenGiven;
-use crate::http::{Context, body, undecodable};
+use crate::http::{Context, decode_error, parse_body};
 use lictor_base::json::Object;
 use lictor_catalog::model::Secret;
 use lictor_config::AgentToken;
 
 /// Older names that are still taken.
-const OLDER: [(&str, AgentToken); 5] = [
+const LEGACY_NAMES: [(&str, AgentToken); 5] = [
     ("acl_agent_master_token", AgentToken::Recovery),
     ("acl_agent_token", AgentToken::Agent),
     ("acl_replication_token", AgentToken::Replication),
@@ -18,12 +18,12 @@ const OLDER: [(&str, AgentToken); 5] = [
 ];
 
 pub fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let value = body::<AgentTokenGiven>(call)?;
-    let object = Object::of(&value).map_err(undecodable)?;
-    let secret = Secret::from(object.string("Token").map_err(undecodable)?);
+    require_enabled(context)?;
+    let value = parse_body::<AgentTokenGiven>(call)?;
+    let object = Object::of(&value).map_err(decode_error)?;
+    let secret = Secret::from(object.string("Token").map_err(decode_error)?);
     let current = AgentToken::ALL.into_iter().map(|(which, name)| (name, which));
-    let found = current.chain(OLDER).find(|(known, _)| *known == name);
+    let found = current.chain(LEGACY_NAMES).find(|(known, _)| *known == name);
     let (_, which) = found.ok_or_else(|| Reply::text(404, format!("Token {name:?} is unknown")))?;
     Ok(Plan::Act(Act::SetToken { which, secret }))
 }

@@ -2,7 +2,7 @@
 //! written.
 
 use super::templates;
-use super::{field, id, wrong};
+use super::{field_error, invalid_request, parse_id};
 use crate::call::Reply;
 use lictor_base::json::Object;
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
@@ -10,11 +10,11 @@ use lictor_catalog::model::{Grants, NodeIdentity, ServiceIdentity, TemplatedPoli
 use lictor_catalog::store::Acl;
 use uuid::Uuid;
 
-pub(super) const LETTERS: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
+pub(super) const ALLOWED_CHARACTERS: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
 /// What the grants are of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Of {
+pub(super) enum Grantee {
     /// `local`: whether it counts in this datacenter only.
     Token {
         local: bool,
@@ -22,7 +22,7 @@ pub(super) enum Of {
     Role,
 }
 
-impl Of {
+impl Grantee {
     const fn kind(self) -> &'static str {
         match self {
             Self::Token { .. } => "Token",
@@ -30,7 +30,7 @@ impl Of {
         }
     }
 
-    const fn word(self) -> &'static str {
+    const fn lowercase(self) -> &'static str {
         match self {
             Self::Token { .. } => "token",
             Self::Role => "role",
@@ -39,27 +39,27 @@ impl Of {
 }
 
 /// Reads and checks what a definition gives. What is named twice is given once.
-pub(super) fn read(acl: &Acl, object: &Object<'_>, of: Of) -> Result<Grants, Reply> {
-    let objects = |name| object.objects(name).map_err(field(of.kind()));
-    let policies = objects("Policies")?.into_iter().map(|link| policy(acl, &link, of));
-    let roles = match of {
-        Of::Token { .. } => objects("Roles")?,
-        Of::Role => Vec::new(),
+pub(super) fn read(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Grants, Reply> {
+    let objects = |name| object.objects(name).map_err(field_error(grantee.kind()));
+    let policies = objects("Policies")?.into_iter().map(|link| policy(acl, &link, grantee));
+    let roles = match grantee {
+        Grantee::Token { .. } => objects("Roles")?,
+        Grantee::Role => Vec::new(),
     };
-    let roles = roles.into_iter().map(|link| role(acl, &link, of));
-    let services = objects("ServiceIdentities")?.into_iter().map(|identity| service(&identity, of));
-    let nodes = objects("NodeIdentities")?.into_iter().map(|identity| node(&identity, of));
-    let templates = objects("TemplatedPolicies")?.into_iter().map(|policy| template(&policy, of));
+    let roles = roles.into_iter().map(|link| role(acl, &link, grantee));
+    let services = objects("ServiceIdentities")?.into_iter().map(|identity| service(&identity, grantee));
+    let nodes = objects("NodeIdentities")?.into_iter().map(|identity| node(&identity, grantee));
+    let templates = objects("TemplatedPolicies")?.into_iter().map(|policy| template(&policy, grantee));
     Ok(Grants {
-        policies: each_once(policies)?,
-        roles: each_once(roles)?,
-        services: each_once(services)?,
-        nodes: each_once(nodes)?,
-        templates: each_once(templates)?,
+        policies: deduplicate(policies)?,
+        roles: deduplicate(roles)?,
+        services: deduplicate(services)?,
+        nodes: deduplicate(nodes)?,
+        templates: deduplicate(templates)?,
     })
 }
 
-fn each_once<T: PartialEq>(mut items: impl Iterator<Item = Result<T, Reply>>) -> Result<Vec<T>, Reply> {
+fn deduplicate<T: PartialEq>(mut items: impl Iterator<Item = Result<T, Reply>>) -> Result<Vec<T>, Reply> {
     items.try_fold(Vec::new(), |mut all, item| {
         let item = item?;
         if !all.contains(&item) {
@@ -70,54 +70,60 @@ fn each_once<T: PartialEq>(mut items: impl Iterator<Item = Result<T, Reply>>) ->
 }
 
 /// A link names a row by its id or its name.
-fn link(object: &Object<'_>, of: Of) -> Result<(String, String), Reply> {
-    let text = |name| object.string(name).map_err(field(of.kind()));
+fn read_link(object: &Object<'_>, grantee: Grantee) -> Result<(String, String), Reply> {
+    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
     Ok((text("ID")?, text("Name")?))
 }
 
-fn policy(acl: &Acl, object: &Object<'_>, of: Of) -> Result<Uuid, Reply> {
-    let (given, name) = link(object, of)?;
+fn policy(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Reply> {
+    let (given, name) = read_link(object, grantee)?;
     if given.is_empty() {
         let found = acl.policy_named(&name).map(|policy| policy.id);
-        return found.ok_or_else(|| wrong(format!("No such ACL policy with name {name:?}")));
+        return found.ok_or_else(|| invalid_request(format!("No such ACL policy with name {name:?}")));
     }
-    id(&given).filter(|id| acl.policy(*id).is_some()).ok_or_else(|| match of {
-        Of::Token { .. } => wrong(format!("No such ACL policy with ID {given:?}")),
-        Of::Role => wrong(format!("Failed to apply role upsert request: No such policy with ID: {given}")),
+    parse_id(&given).filter(|id| acl.policy(*id).is_some()).ok_or_else(|| match grantee {
+        Grantee::Token { .. } => invalid_request(format!("No such ACL policy with ID {given:?}")),
+        Grantee::Role => {
+            invalid_request(format!("Failed to apply role upsert request: No such policy with ID: {given}"))
+        }
     })
 }
 
-fn role(acl: &Acl, object: &Object<'_>, of: Of) -> Result<Uuid, Reply> {
-    let (given, name) = link(object, of)?;
+fn role(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Reply> {
+    let (given, name) = read_link(object, grantee)?;
     if given.is_empty() {
         let found = acl.role_named(&name).map(|role| role.id);
-        return found.ok_or_else(|| wrong(format!("No such ACL role with name {name:?}")));
+        return found.ok_or_else(|| invalid_request(format!("No such ACL role with name {name:?}")));
     }
-    let found = id(&given).filter(|id| acl.role(*id).is_some());
-    found.ok_or_else(|| wrong(format!("No such ACL role with ID {given:?}")))
+    let found = parse_id(&given).filter(|id| acl.role(*id).is_some());
+    found.ok_or_else(|| invalid_request(format!("No such ACL role with ID {given:?}")))
 }
 
-fn service(object: &Object<'_>, of: Of) -> Result<ServiceIdentity, Reply> {
-    let service = object.string("ServiceName").map_err(field(of.kind()))?;
-    let datacenters = object.strings("Datacenters").map_err(field(of.kind()))?;
+fn service(object: &Object<'_>, grantee: Grantee) -> Result<ServiceIdentity, Reply> {
+    let service = object.string("ServiceName").map_err(field_error(grantee.kind()))?;
+    let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
     if service.is_empty() {
-        return Err(wrong(format!("Service identity is missing the service name field on this {}", of.word())));
+        return Err(invalid_request(format!(
+            "Service identity is missing the service name field on this {}",
+            grantee.lowercase()
+        )));
     }
-    if of == (Of::Token { local: true }) && !datacenters.is_empty() {
+    if grantee == (Grantee::Token { local: true }) && !datacenters.is_empty() {
         let why = "cannot specify a list of datacenters on a local token";
-        return Err(wrong(format!("Service identity {service:?} {why}")));
+        return Err(invalid_request(format!("Service identity {service:?} {why}")));
     }
     if !is_identity_name(&service) {
-        return Err(wrong(format!("Service identity {service:?} has an invalid name. {LETTERS}")));
+        return Err(invalid_request(format!("Service identity {service:?} has an invalid name. {ALLOWED_CHARACTERS}")));
     }
     Ok(ServiceIdentity { service, datacenters })
 }
 
-fn node(object: &Object<'_>, of: Of) -> Result<NodeIdentity, Reply> {
-    let text = |name| object.string(name).map_err(field(of.kind()));
+fn node(object: &Object<'_>, grantee: Grantee) -> Result<NodeIdentity, Reply> {
+    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
     let node = text("NodeName")?;
     let datacenter = text("Datacenter")?;
-    let missing = |what| wrong(format!("Node identity is missing the {what} field on this {}", of.word()));
+    let missing =
+        |what| invalid_request(format!("Node identity is missing the {what} field on this {}", grantee.lowercase()));
     if node.is_empty() {
         return Err(missing("node name"));
     }
@@ -125,37 +131,37 @@ fn node(object: &Object<'_>, of: Of) -> Result<NodeIdentity, Reply> {
         return Err(missing("datacenter"));
     }
     if !is_identity_name(&node) {
-        return Err(wrong(format!("Node identity has an invalid name. {LETTERS}")));
+        return Err(invalid_request(format!("Node identity has an invalid name. {ALLOWED_CHARACTERS}")));
     }
     Ok(NodeIdentity { node, datacenter })
 }
 
-fn template(object: &Object<'_>, of: Of) -> Result<TemplatedPolicy, Reply> {
-    let text = |name| object.string(name).map_err(field(of.kind()));
+fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Reply> {
+    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
     let given = text("TemplateID")?;
     let name = text("TemplateName")?;
-    let datacenters = object.strings("Datacenters").map_err(field(of.kind()))?;
+    let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
     let by_id = || PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == given);
     let Some(template) = templates::named(&name).or_else(by_id) else {
-        return Err(wrong(match of {
+        return Err(invalid_request(match grantee {
             _ if name.is_empty() => {
-                format!("templated policy is missing the template name field on this {}", of.word())
+                format!("templated policy is missing the template name field on this {}", grantee.lowercase())
             }
-            Of::Token { .. } => format!("no such ACL templated policy with Name {name:?}"),
-            Of::Role => format!("templated policy with an invalid templated name: {name} for this role"),
+            Grantee::Token { .. } => format!("no such ACL templated policy with Name {name:?}"),
+            Grantee::Role => format!("templated policy with an invalid templated name: {name} for this role"),
         }));
     };
-    let variables = object.object("TemplateVariables").map_err(field(of.kind()))?;
+    let variables = object.object("TemplateVariables").map_err(field_error(grantee.kind()))?;
     let invalid = |why: String| {
-        wrong(match of {
-            Of::Token { .. } => format!("validation error for templated policy {:?}: {why}", template.name()),
-            Of::Role => format!("encountered role with invalid templated policy: {why}"),
+        invalid_request(match grantee {
+            Grantee::Token { .. } => format!("validation error for templated policy {:?}: {why}", template.name()),
+            Grantee::Role => format!("encountered role with invalid templated policy: {why}"),
         })
     };
     let name = match &variables {
         _ if !template.takes_name() => String::new(),
         None => return Err(invalid("1 error occurred:\n\t* it needs a name in TemplateVariables\n\n".to_owned())),
-        Some(variables) => variables.string("Name").map_err(field(of.kind()))?,
+        Some(variables) => variables.string("Name").map_err(field_error(grantee.kind()))?,
     };
     templates::check(template, &name).map_err(invalid)?;
     Ok(TemplatedPolicy { template, name, datacenters })

@@ -1,12 +1,12 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: clients that are known elsewhere get a token, and give it back.
 
-use super::methods::{fields, filled};
-use super::{enabled, leads, templates, unread, wrong};
+use super::methods::{fields, interpolate_identity};
+use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
 use crate::acl::{Identity, Validator, Who};
 use crate::call::filter::Filter;
 use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::openapi::acl::LoginRequest;
-use crate::http::{Context, value};
+use crate::http::{Context, parse_body_with};
 use lictor_base::json::Object;
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
 use lictor_catalog::model::{BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
@@ -15,22 +15,22 @@ use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
 use std::sync::Arc;
 
 pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = value::<LoginRequest>(call, |cause| unread(cause))?;
-    let request: LoginRequest = Object::decode(&value).map_err(|error| unread(&error))?;
+    let value = parse_body_with::<LoginRequest>(call, |cause| body_error(cause))?;
+    let request: LoginRequest = Object::decode(&value).map_err(|error| body_error(&error))?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
     let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);
     let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta.unwrap_or_default() };
-    let claims = match Validator::of(&login.method).map_err(|bad| wrong(bad.to_string()))? {
+    let claims = match Validator::of(&login.method).map_err(|bad| invalid_request(bad.to_string()))? {
         Validator::Jwt(trust) if trust.source().is_none() => {
             trust.claims(login.bearer.reveal(), context.unix_ms / 1000)
         }
         _ => return Ok(Plan::Verify(Box::new(Verification::Login(login)))),
     };
-    let identity = Identity::Jwt(claims.map_err(|bad| wrong(bad.to_string()))?);
+    let identity = Identity::Jwt(claims.map_err(|bad| invalid_request(bad.to_string()))?);
     let command = token(acl, &login, &identity, &context.facts.config.datacenter, context.unix_ms)?;
     Ok(Plan::Granted(command, WriteAnswer::Acl(Shown::Plain)))
 }
@@ -44,14 +44,14 @@ pub(crate) fn token(
     unix_ms: u64,
 ) -> Result<Command, Reply> {
     let Login { method, meta, .. } = login;
-    let grants = bound(acl, &method.name, identity, datacenter);
+    let grants = apply_binding_rules(acl, &method.name, identity, datacenter);
     if grants == Grants::default() {
         return Err(Reply::text(403, "Permission denied"));
     }
-    let about = if meta.is_empty() { String::new() } else { format!(": {}", serde_json::json!(meta)) };
+    let meta_suffix = if meta.is_empty() { String::new() } else { format!(": {}", serde_json::json!(meta)) };
     let ttl_ms = u64::try_from(method.max_token_ttl.as_millis()).unwrap_or(u64::MAX);
     let token = Token {
-        description: format!("token created via login{about}"),
+        description: format!("token created via login{meta_suffix}"),
         grants,
         local: method.locality != "global",
         method: method.name.clone(),
@@ -64,26 +64,26 @@ pub(crate) fn token(
 
 /// What the binding rules of an auth method make of this identity, all of them together. Roles and policies that are not
 /// there give nothing, nor do names that no service or node can have.
-fn bound(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Grants {
+fn apply_binding_rules(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Grants {
     let mut grants = Grants::default();
-    for rule in acl.bindings().filter(|rule| rule.method == method && takes(rule, identity)) {
+    for rule in acl.bindings().filter(|rule| rule.method == method && selector_matches(rule, identity)) {
         let text = rule.variable.as_ref().filter(|_| rule.kind == "templated-policy").unwrap_or(&rule.name);
-        let Ok(name) = filled(text, identity, "") else { continue };
+        let Ok(name) = interpolate_identity(text, identity, "") else { continue };
         match rule.kind.as_str() {
-            "policy" => add(&mut grants.policies, acl.policy_named(&name).map(|policy| policy.id)),
-            "role" => add(&mut grants.roles, acl.role_named(&name).map(|role| role.id)),
+            "policy" => push_unique(&mut grants.policies, acl.policy_named(&name).map(|policy| policy.id)),
+            "role" => push_unique(&mut grants.roles, acl.role_named(&name).map(|role| role.id)),
             "service" if is_identity_name(&name) => {
-                add(&mut grants.services, Some(ServiceIdentity { service: name, datacenters: Vec::new() }));
+                push_unique(&mut grants.services, Some(ServiceIdentity { service: name, datacenters: Vec::new() }));
             }
             "node" if is_identity_name(&name) => {
-                add(&mut grants.nodes, Some(NodeIdentity { node: name, datacenter: datacenter.to_owned() }));
+                push_unique(&mut grants.nodes, Some(NodeIdentity { node: name, datacenter: datacenter.to_owned() }));
             }
             "templated-policy" => {
                 let template = templates::named(&rule.name);
                 let fits = template.filter(|template| templates::check(*template, &name).is_ok());
                 let name = if template.is_some_and(PolicyTemplate::takes_name) { name } else { String::new() };
                 let given = fits.map(|template| TemplatedPolicy { template, name, datacenters: Vec::new() });
-                add(&mut grants.templates, given);
+                push_unique(&mut grants.templates, given);
             }
             _ => {}
         }
@@ -92,25 +92,25 @@ fn bound(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Gran
 }
 
 /// Adds what is not there yet.
-fn add<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
+fn push_unique<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
     if let Some(new) = new.filter(|new| !all.contains(new)) {
         all.push(new);
     }
 }
 
 /// Whether a rule is about this login.
-fn takes(rule: &BindingRule, identity: &Identity) -> bool {
+fn selector_matches(rule: &BindingRule, identity: &Identity) -> bool {
     rule.selector.is_empty()
         || Filter::cached(&rule.selector, fields(identity)).is_ok_and(|selector| selector.keeps(identity))
 }
 
 /// Deletes the token that the client speaks with.
 pub fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let Who::Token(accessor) = context.speaker.who else {
         return Err(Reply::text(401, "Supplied token does not exist"));
     };
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
     if context.view.store.acl().token(accessor).is_none_or(|token| token.method.is_empty()) {

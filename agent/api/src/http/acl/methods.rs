@@ -1,7 +1,10 @@
 //! `/v1/acl/auth-method`, `/v1/acl/binding-rule` and their lists: who may log in, and what a login gives.
 
-use super::tokens::LIFE_MIN;
-use super::{body, enabled, field, id, is_plain, leads, present, templates, wrong};
+use super::tokens::TOKEN_TTL_MIN;
+use super::{
+    field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
+    require_present, templates,
+};
 use crate::acl::{BadMethod, Identity, Validator};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::{Fields, KUBERNETES_LOGIN, LOGIN};
@@ -23,39 +26,39 @@ const RULE: &str = "BindingRule";
 const NAME_MAX: usize = 128;
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     options::read(context, call, Query::Acl(AclQuery::Methods))
 }
 
 pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    options::read(context, call, Query::Acl(AclQuery::Method(present(name, "auth method name")?.to_owned())))
+    require_enabled(context)?;
+    options::read(context, call, Query::Acl(AclQuery::Method(require_present(name, "auth method name")?.to_owned())))
 }
 
 /// Sets an auth method, whether there is one of this name or not.
 pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<AuthMethodDefinition>(call, METHOD)?;
-    let object = Object::of(&value).map_err(field(METHOD))?;
-    let string = |name| object.string(name).map_err(field(METHOD));
+    let value = parse_definition::<AuthMethodDefinition>(call, METHOD)?;
+    let object = Object::of(&value).map_err(field_error(METHOD))?;
+    let string = |name| object.string(name).map_err(field_error(METHOD));
     let given = string("Name")?;
     if !name.is_empty() && !given.is_empty() && given != name {
         return Err(Reply::text(400, "AuthMethod Name in URL and payload do not match"));
     }
     let name = if given.is_empty() { name.to_owned() } else { given };
-    let invalid = |why: String| wrong(format!("Invalid Auth Method: {why}"));
+    let invalid = |why: String| invalid_request(format!("Invalid Auth Method: {why}"));
     if name.is_empty() {
         return Err(invalid("no Name is set".to_owned()));
     }
-    if !is_plain(&name, NAME_MAX) {
+    if !is_valid_name(&name, NAME_MAX) {
         return Err(invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()));
     }
     let kind = match (string("Type")?, context.view.store.acl().method(&name)) {
         (kind, None) => kind,
         (kind, Some(old)) if kind.is_empty() || kind == old.kind => old.kind.clone(),
-        _ => return Err(wrong("the Type field of an Auth Method is immutable")),
+        _ => return Err(invalid_request("the Type field of an Auth Method is immutable")),
     };
     let config = object.get("Config").unwrap_or(&Value::Null);
     let validator = Validator::new(&kind, config);
@@ -67,11 +70,11 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     if !matches!(locality.as_str(), "" | "local" | "global") {
         return Err(invalid("TokenLocality should be one of 'local' or 'global'".to_owned()));
     }
-    let max_token_ttl = object.duration("MaxTokenTTL").map_err(field(METHOD))?.unwrap_or_default();
-    if !max_token_ttl.is_zero() && max_token_ttl < LIFE_MIN {
+    let max_token_ttl = object.duration("MaxTokenTTL").map_err(field_error(METHOD))?.unwrap_or_default();
+    if !max_token_ttl.is_zero() && max_token_ttl < TOKEN_TTL_MIN {
         let ttl = format_duration(max_token_ttl);
-        let min = format_duration(LIFE_MIN);
-        return Err(wrong(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
+        let min = format_duration(TOKEN_TTL_MIN);
+        return Err(invalid_request(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
     let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
         Validator::Jwt(trust) => trust.source().cloned(),
@@ -91,34 +94,34 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
 
 /// The tokens of its logins and its binding rules go with it.
 pub fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let key = AclKey::Method(present(name, "auth method name")?.to_owned());
+    require_enabled(context)?;
+    let key = AclKey::Method(require_present(name, "auth method name")?.to_owned());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
 }
 
 pub fn list_rules(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let method = call.params.get("authmethod").filter(|name| !name.is_empty()).map(str::to_owned);
     options::read(context, call, Query::Acl(AclQuery::Bindings { method }))
 }
 
 pub fn get_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     options::read(
         context,
         call,
-        Query::Acl(AclQuery::Binding(id(present(text, "binding rule ID")?).unwrap_or_default())),
+        Query::Acl(AclQuery::Binding(parse_id(require_present(text, "binding rule ID")?).unwrap_or_default())),
     )
 }
 
 /// Creates a binding rule, or replaces the one in the path.
 pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<BindingRuleDefinition>(call, RULE)?;
-    let object = Object::of(&value).map_err(field(RULE))?;
-    let string = |name| object.string(name).map_err(field(RULE));
+    let value = parse_definition::<BindingRuleDefinition>(call, RULE)?;
+    let object = Object::of(&value).map_err(field_error(RULE))?;
+    let string = |name| object.string(name).map_err(field_error(RULE));
     let given = string("ID")?;
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "BindingRule ID in URL and payload do not match"));
@@ -127,18 +130,18 @@ pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, 
     let old = if text.is_empty() {
         None
     } else {
-        let id = id(text).ok_or_else(|| wrong("Binding Rule ID invalid UUID"))?;
-        Some(acl.binding(id).ok_or_else(|| wrong(format!("cannot find binding rule {text}")))?)
+        let id = parse_id(text).ok_or_else(|| invalid_request("Binding Rule ID invalid UUID"))?;
+        Some(acl.binding(id).ok_or_else(|| invalid_request(format!("cannot find binding rule {text}")))?)
     };
     let named = string("AuthMethod")?;
     let method = match old {
         Some(old) if named.is_empty() => old.method.clone(),
         Some(old) if named != old.method => {
-            return Err(wrong("the AuthMethod field of an Binding Rule is immutable"));
+            return Err(invalid_request("the AuthMethod field of an Binding Rule is immutable"));
         }
         _ => named,
     };
-    let vars = object.object("BindVars").map_err(field(RULE))?;
+    let vars = object.object("BindVars").map_err(field_error(RULE))?;
     let rule = BindingRule {
         id: old.map(|old| old.id).unwrap_or_default(),
         description: string("Description")?,
@@ -146,33 +149,34 @@ pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, 
         selector: string("Selector")?,
         kind: string("BindType")?,
         name: string("BindName")?,
-        variable: vars.map(|vars| vars.string("Name")).transpose().map_err(field(RULE))?,
+        variable: vars.map(|vars| vars.string("Name")).transpose().map_err(field_error(RULE))?,
         ..BindingRule::default()
     };
-    check(context, &rule)?;
+    validate_rule(context, &rule)?;
     let row = AclRow::Binding(Arc::new(rule));
     let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
 pub fn delete_rule(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let key = AclKey::Binding(id(present(text, "binding rule ID")?).unwrap_or_default());
+    require_enabled(context)?;
+    let key = AclKey::Binding(parse_id(require_present(text, "binding rule ID")?).unwrap_or_default());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
 }
 
 /// Whether a rule can be followed for any login.
-fn check(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
-    let invalid = |why: &str| wrong(format!("Invalid Binding Rule: {why}"));
+fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
+    let invalid = |why: &str| invalid_request(format!("Invalid Binding Rule: {why}"));
     if rule.method.is_empty() {
         return Err(invalid("no AuthMethod is set"));
     }
     let method = context.view.store.acl().method(&rule.method);
-    let method = method.ok_or_else(|| wrong(format!("cannot find auth method with name {:?}", rule.method)))?;
+    let method =
+        method.ok_or_else(|| invalid_request(format!("cannot find auth method with name {:?}", rule.method)))?;
     let blank = Validator::of(method).map_err(|bad| invalid(&bad.to_string()))?.blank();
     if !rule.selector.is_empty() {
         Filter::compile(&rule.selector, fields(&blank))
-            .map_err(|bad| wrong(format!("invalid Binding Rule: Selector is invalid: {}", bad.cause())))?;
+            .map_err(|bad| invalid_request(format!("invalid Binding Rule: Selector is invalid: {}", bad.cause())))?;
     }
     if rule.kind.is_empty() {
         return Err(invalid("no BindType is set"));
@@ -181,13 +185,16 @@ fn check(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
         return Err(invalid("no BindName is set"));
     }
     if rule.variable.is_some() && rule.kind != "templated-policy" {
-        return Err(wrong("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy."));
+        return Err(invalid_request(
+            "invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.",
+        ));
     }
-    let unfit = |why: String| invalid(&format!("invalid BindName or BindVars: {why}"));
-    let failed = |why: String| unfit(format!("failed to validate bindType {:?}: {why}", rule.kind));
+    let invalid_binding = |why: String| invalid(&format!("invalid BindName or BindVars: {why}"));
+    let failed = |why: String| invalid_binding(format!("failed to validate bindType {:?}: {why}", rule.kind));
     match rule.kind.as_str() {
         "service" | "node" | "role" | "policy" => {
-            let name = filled(&rule.name, &blank, "x").map_err(|bad| failed(uninterpreted(&bad)))?;
+            let name =
+                interpolate_identity(&rule.name, &blank, "x").map_err(|bad| failed(interpolation_error(&bad)))?;
             let plain = matches!(rule.kind.as_str(), "role" | "policy") || is_identity_name(&name);
             if plain { Ok(()) } else { Err(failed(format!("invalid bind name: {:?}", rule.name))) }
         }
@@ -203,19 +210,19 @@ fn check(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
                 }
                 variable => variable.as_deref().unwrap_or_default(),
             };
-            let name = filled(variable, &blank, "x").map_err(|bad| failed(uninterpreted(&bad)))?;
+            let name = interpolate_identity(variable, &blank, "x").map_err(|bad| failed(interpolation_error(&bad)))?;
             templates::check(template, &name).map_err(failed)
         }
-        kind => Err(unfit(format!("invalid Binding Rule: unknown BindType {kind:?}"))),
+        kind => Err(invalid_binding(format!("invalid Binding Rule: unknown BindType {kind:?}"))),
     }
 }
 
-fn uninterpreted(bad: &BadText) -> String {
+fn interpolation_error(bad: &BadText) -> String {
     format!("error interpreting template: {bad}")
 }
 
 /// A name with the variables of an identity in it; `blank` stands for those that are empty.
-pub(super) fn filled(text: &str, identity: &Identity, blank: &str) -> Result<String, BadText> {
+pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str) -> Result<String, BadText> {
     interpolate(text, |expression| {
         let value = identity.variable(expression);
         let known = value.ok_or_else(|| BadText::Evaluation(format!("unknown variable accessed: {expression}")))?;

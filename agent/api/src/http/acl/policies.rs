@@ -1,6 +1,9 @@
 //! `/v1/acl/policy` and `/v1/acl/policies`: rules under a name.
 
-use super::{body, enabled, field, id, leads, no_index, present, wrong};
+use super::{
+    field_error, invalid_id_error, invalid_request, is_ready_leader, parse_definition, parse_id, require_enabled,
+    require_present,
+};
 use crate::acl::rules::Rules;
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::PolicyDefinition;
@@ -17,34 +20,34 @@ const KIND: &str = "Policy";
 const NAME_MAX: usize = 128;
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     options::read(context, call, Query::Acl(AclQuery::Policies))
 }
 
 pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let by = AclBy::Id(policy_id(text)?);
     options::read(context, call, Query::Acl(AclQuery::Policy(by)))
 }
 
 fn policy_id(text: &str) -> Result<Uuid, Reply> {
-    id(present(text, "policy ID")?).ok_or_else(|| no_index("policy"))
+    parse_id(require_present(text, "policy ID")?).ok_or_else(|| invalid_id_error("policy"))
 }
 
 pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let by = AclBy::Name(present(name, "policy Name")?.to_owned());
+    require_enabled(context)?;
+    let by = AclBy::Name(require_present(name, "policy Name")?.to_owned());
     options::read(context, call, Query::Acl(AclQuery::Policy(by)))
 }
 
 /// Creates a policy, or replaces the one in the path.
 pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<PolicyDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field(KIND))?;
-    let string = |name| object.string(name).map_err(field(KIND));
+    let value = parse_definition::<PolicyDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field_error(KIND))?;
+    let string = |name| object.string(name).map_err(field_error(KIND));
     let given = string("ID")?;
     if text.is_empty() && !given.is_empty() {
         return Err(Reply::text(400, "Cannot specify the ID when creating a new policy"));
@@ -59,24 +62,24 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
         description: string("Description")?,
         rules: Vec::new(),
         text: rules_text,
-        datacenters: object.strings("Datacenters").map_err(field(KIND))?,
+        datacenters: object.strings("Datacenters").map_err(field_error(KIND))?,
         ..AclPolicy::default()
     };
     let acl = context.view.store.acl();
     let old = if text.is_empty() {
         None
     } else {
-        policy.id = id(text).ok_or_else(|| wrong("Policy ID invalid UUID"))?;
-        Some(acl.policy(policy.id).ok_or_else(|| wrong(format!("cannot find policy {text}")))?)
+        policy.id = parse_id(text).ok_or_else(|| invalid_request("Policy ID invalid UUID"))?;
+        Some(acl.policy(policy.id).ok_or_else(|| invalid_request(format!("cannot find policy {text}")))?)
     };
     check_name(&policy.name, old)?;
     if let Some(old) = old.filter(|old| AclPolicy::is_built_in(old.id))
         && (old.text != policy.text || old.datacenters != policy.datacenters)
     {
         let what = if old.datacenters == policy.datacenters { "Rules for the builtin" } else { "Datacenters of the" };
-        return Err(wrong(format!("Changing the {what} {} policy is not permitted", old.name)));
+        return Err(invalid_request(format!("Changing the {what} {} policy is not permitted", old.name)));
     }
-    let Rules { rules, ignored } = Rules::parse(&policy.text).map_err(|bad| wrong(bad.to_string()))?;
+    let Rules { rules, ignored } = Rules::parse(&policy.text).map_err(|bad| invalid_request(bad.to_string()))?;
     for ignored in ignored {
         tracing::warn!("policy {:?}: {ignored}", policy.name);
     }
@@ -87,7 +90,7 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
 }
 
 fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
-    let invalid = |why: &str| Err(wrong(format!("Invalid Policy: {why}")));
+    let invalid = |why: &str| Err(invalid_request(format!("Invalid Policy: {why}")));
     // The name of what is built in is its own.
     if old.is_some_and(|old| old.name == name && old.id == AclPolicy::MANAGEMENT) {
         return Ok(());
@@ -109,13 +112,13 @@ fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
 }
 
 pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
     let id = policy_id(text)?;
     if AclPolicy::is_built_in(id) {
         let name = context.view.store.acl().policy(id).map_or("", |policy| &policy.name);
-        return Err(wrong(format!("Delete operation not permitted on the builtin {name} policy")));
+        return Err(invalid_request(format!("Delete operation not permitted on the builtin {name} policy")));
     }
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Policy(id))), WriteAnswer::Boolean))
 }

@@ -1,11 +1,11 @@
 //! `/v1/internal/acl/authorize` and `/v1/acl/why`: what a token allows and why, without doing it.
 
-use super::{enabled, id};
+use super::{parse_id, require_enabled};
 use crate::acl::Who;
 use crate::call::{Call, Plan, Reply};
 use crate::http::openapi::acl::Wish;
 use crate::http::wire::UNKNOWN_TOKEN;
-use crate::http::{Context, value, wire};
+use crate::http::{Context, parse_body_with, wire};
 use lictor_base::json::Object;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Maximum number of questions in one request.
-const WISHES_MAX: usize = 64;
+const QUESTIONS_MAX: usize = 64;
 
 /// A question with its answer.
 #[derive(JsonSchema, Serialize)]
@@ -29,16 +29,17 @@ pub(in crate::http) struct Decision {
 }
 
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let body = value::<Wish>(call, super::unread)?;
-    let wishes = body.as_array().map(Vec::as_slice).unwrap_or_default();
-    if wishes.len() > WISHES_MAX {
-        return Err(Reply::text(400, format!("Refusing to process more than {WISHES_MAX} authorizations at once")));
+    require_enabled(context)?;
+    let body = parse_body_with::<Wish>(call, super::body_error)?;
+    let questions = body.as_array().map(Vec::as_slice).unwrap_or_default();
+    if questions.len() > QUESTIONS_MAX {
+        return Err(Reply::text(400, format!("Refusing to process more than {QUESTIONS_MAX} authorizations at once")));
     }
-    let decided =
-        wishes.iter().map(|wish| decide(context, Object::decode(wish).map_err(|error| super::unread(&error))?));
-    let decided = decided.collect::<Result<Vec<_>, Reply>>()?;
-    Ok(Plan::Answer(wire::reply(context, call, &decided)))
+    let decisions = questions
+        .iter()
+        .map(|question| decide(context, Object::decode(question).map_err(|error| super::body_error(&error))?));
+    let decisions = decisions.collect::<Result<Vec<_>, Reply>>()?;
+    Ok(Plan::Answer(wire::reply(context, call, &decisions)))
 }
 
 /// What decides whether a token allows something.
@@ -57,18 +58,18 @@ pub(in crate::http) struct Reason {
 
 /// Why the client's token, or another one, allows something or does not.
 pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let text = |name| call.params.get(name).unwrap_or_default();
-    let (of, wanted) = asked(text("resource"), text("access"))?;
+    let (of, wanted) = parse_permission(text("resource"), text("access"))?;
     let name = if of.has_names() { text("segment") } else { "" };
-    let listed = wanted != Access::List || context.facts.config.acl.list_keys;
-    let wanted = if listed { wanted } else { Access::Read };
+    let keeps_access = wanted != Access::List || context.facts.config.acl.list_keys;
+    let wanted = if keeps_access { wanted } else { Access::Read };
     let accessor = match (text("accessor"), &context.speaker.who) {
         ("", Who::Token(own)) => *own,
         ("", _) => Token::ANONYMOUS,
         (other, _) => {
             context.require(Access::Read, Resource::Acl, "")?;
-            id(other).ok_or_else(|| super::no_index("token"))?
+            parse_id(other).ok_or_else(|| super::invalid_id_error("token"))?
         }
     };
     let acl = context.view.store.acl();
@@ -90,7 +91,7 @@ pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 }
 
 /// The resource and the access that these words mean.
-fn asked(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
+fn parse_permission(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
     let unknown = || Reply::text(400, format!("Invalid ACL resource requested: {resource:?}"));
     let of = Resource::named(resource).ok_or_else(unknown)?;
     let wanted = match access.to_ascii_lowercase().as_str() {
@@ -105,7 +106,7 @@ fn asked(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
 fn decide(context: &Context<'_>, question: Wish) -> Result<Decision, Reply> {
     let Wish { resource, segment, access } = question;
     let segment = segment.unwrap_or_default();
-    let (of, wanted) = asked(&resource, &access)?;
+    let (of, wanted) = parse_permission(&resource, &access)?;
     let allow = context.speaker.may.allows(wanted, of, if of.has_names() { &segment } else { "" });
     Ok(Decision { resource, segment, access, allow })
 }

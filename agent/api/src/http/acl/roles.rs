@@ -1,7 +1,10 @@
 //! `/v1/acl/role` and `/v1/acl/roles`: what several tokens have in common.
 
-use super::grants::{self, Of};
-use super::{body, enabled, field, id, is_plain, leads, present, wrong};
+use super::grants::{self, Grantee};
+use super::{
+    field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
+    require_present,
+};
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::RoleDefinition;
 use crate::http::{Context, options};
@@ -16,31 +19,31 @@ const KIND: &str = "Role";
 const NAME_MAX: usize = 256;
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let policy = super::wanted(call, "policy", "role")?;
+    require_enabled(context)?;
+    let policy = super::id_parameter(call, "policy", "role")?;
     options::read(context, call, Query::Acl(AclQuery::Roles { policy }))
 }
 
 pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let by = AclBy::Id(id(present(text, "role ID")?).unwrap_or_default());
+    require_enabled(context)?;
+    let by = AclBy::Id(parse_id(require_present(text, "role ID")?).unwrap_or_default());
     options::read(context, call, Query::Acl(AclQuery::Role(by)))
 }
 
 pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let by = AclBy::Name(present(name, "role Name")?.to_owned());
+    require_enabled(context)?;
+    let by = AclBy::Name(require_present(name, "role Name")?.to_owned());
     options::read(context, call, Query::Acl(AclQuery::Role(by)))
 }
 
 /// Creates a role, or replaces the one in the path.
 pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<RoleDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field(KIND))?;
-    let string = |name| object.string(name).map_err(field(KIND));
+    let value = parse_definition::<RoleDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field_error(KIND))?;
+    let string = |name| object.string(name).map_err(field_error(KIND));
     let given = string("ID")?;
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "Role ID in URL and payload do not match"));
@@ -49,18 +52,18 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     let role_id = if text.is_empty() {
         None
     } else {
-        let id = id(text).ok_or_else(|| wrong("Role ID invalid UUID"))?;
-        Some(acl.role(id).ok_or_else(|| wrong(format!("cannot find role {text}")))?.id)
+        let id = parse_id(text).ok_or_else(|| invalid_request("Role ID invalid UUID"))?;
+        Some(acl.role(id).ok_or_else(|| invalid_request(format!("cannot find role {text}")))?.id)
     };
     let name = string("Name")?;
     if name.is_empty() {
-        return Err(wrong("Invalid Role: no Name is set"));
+        return Err(invalid_request("Invalid Role: no Name is set"));
     }
-    if !is_plain(&name, NAME_MAX) {
+    if !is_valid_name(&name, NAME_MAX) {
         let why = "invalid Name. Only alphanumeric characters, '-' and '_' are allowed";
-        return Err(wrong(format!("Invalid Role: {why}")));
+        return Err(invalid_request(format!("Invalid Role: {why}")));
     }
-    let grants = grants::read(acl, &object, Of::Role)?;
+    let grants = grants::read(acl, &object, Grantee::Role)?;
     let id = role_id.unwrap_or_default();
     let description = string("Description")?;
     let row = AclRow::Role(Arc::new(AclRole { id, name, description, grants, ..AclRole::default() }));
@@ -69,7 +72,7 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
 }
 
 pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let key = AclKey::Role(id(present(text, "role ID")?).unwrap_or_default());
+    require_enabled(context)?;
+    let key = AclKey::Role(parse_id(require_present(text, "role ID")?).unwrap_or_default());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
 }

@@ -1,10 +1,10 @@
 //! `/v1/acl/templated-policies` and those below it: rules that need not be written.
 
-use super::{enabled, present, unread};
+use super::{body_error, require_enabled, require_present};
 use crate::call::{Call, Plan, Reply};
 use crate::http::openapi::acl::Variables;
 use crate::http::wire::{self, WirePolicy, WireTemplate};
-use crate::http::{Context, value};
+use crate::http::{Context, parse_body_with};
 use lictor_base::json::Object;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, TemplatedPolicy};
@@ -16,26 +16,26 @@ pub fn named(name: &str) -> Option<PolicyTemplate> {
 }
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let all: BTreeMap<&str, WireTemplate> =
         PolicyTemplate::ALL.into_iter().map(|template| (template.name(), template.into())).collect();
     Ok(Plan::Answer(wire::reply(context, call, &all)))
 }
 
 pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let unknown = || Reply::text(400, format!("Invalid templated policy Name: {name}"));
-    let template = named(present(name, "templated policy Name")?).ok_or_else(unknown)?;
+    let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
     Ok(Plan::Answer(wire::reply(context, call, &WireTemplate::from(template))))
 }
 
 /// The policy that a template comes to.
 pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
-    let template = named(present(name, "templated policy Name")?).ok_or_else(unknown)?;
-    let body = value::<Variables>(call, |cause| unread(cause))?;
-    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(|bad| unread(&bad))?;
+    let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
+    let body = parse_body_with::<Variables>(call, |cause| body_error(cause))?;
+    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(|bad| body_error(&bad))?;
     check(template, &given).map_err(|why| {
         Reply::text(400, format!("validation error for templated policy: {:?}: {why}", template.name()))
     })?;
@@ -54,5 +54,5 @@ pub(super) fn check(template: PolicyTemplate, name: &str) -> Result<(), String> 
         return Ok(());
     }
     let what = if template == PolicyTemplate::Node { "node" } else { "service" };
-    Err(format!("{what} identity {name:?} has an invalid name. {}", super::grants::LETTERS))
+    Err(format!("{what} identity {name:?} has an invalid name. {}", super::grants::ALLOWED_CHARACTERS))
 }

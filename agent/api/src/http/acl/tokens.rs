@@ -1,12 +1,15 @@
 //! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`: what clients prove by their secrets that they may do.
 
-use super::grants::{self, Of};
-use super::{NEVER, RESERVED, body, enabled, field, id, leads, present, wanted, wrong};
+use super::grants::{self, Grantee};
+use super::{
+    RESERVED_ID_PREFIX, ZERO_TIME, field_error, id_parameter, invalid_request, is_ready_leader, parse_definition,
+    parse_id, require_enabled, require_present,
+};
 use crate::acl::{Who, digest};
 use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::{BootstrapRequest, TokenDefinition};
 use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
-use crate::http::{Context, answer, options, value};
+use crate::http::{Context, answer, options, parse_body_with};
 use lictor_base::json::Object;
 use lictor_base::time::{format_duration, parse_duration};
 use lictor_catalog::command::SPELLING_LEVEL;
@@ -22,14 +25,14 @@ use uuid::Uuid;
 
 pub(super) const KIND: &str = "Token";
 /// Minimum lifetime of a token that ends.
-pub(super) const LIFE_MIN: Duration = Duration::from_secs(60);
+pub(super) const TOKEN_TTL_MIN: Duration = Duration::from_secs(60);
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let text = |name| call.params.get(name).filter(|text| !text.is_empty()).map(str::to_owned);
     let wanted = WantedTokens {
-        policy: wanted(call, "policy", "token")?,
-        role: wanted(call, "role", "token")?,
+        policy: id_parameter(call, "policy", "token")?,
+        role: id_parameter(call, "role", "token")?,
         method: text("authmethod"),
         service: text("servicename"),
         now_ms: context.unix_ms,
@@ -43,8 +46,9 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let accessor = id(present(text, "token AccessorID")?).ok_or_else(|| super::no_index("token"))?;
+    require_enabled(context)?;
+    let accessor =
+        parse_id(require_present(text, "token AccessorID")?).ok_or_else(|| super::invalid_id_error("token"))?;
     if call.params.has("expanded") {
         return expanded(context, call, accessor);
     }
@@ -53,7 +57,7 @@ pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
 
 /// A token with the policies and roles that it comes to.
 fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
     let found = Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms });
@@ -71,7 +75,7 @@ fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, 
         DownPolicy::Deny => "deny",
         DownPolicy::Allow => "allow",
     };
-    let agent = (if config.open { "allow" } else { "deny" }, down, &**context.asked(call));
+    let agent = (if config.open { "allow" } else { "deny" }, down, &**context.called_node(call));
     let shown = WireExpanded::of(token, &roles, &policies, agent).ok_or_else(unknown)?;
     Ok(Plan::Answer(answer::dated(context, Consistency::Default, wire::reply(context, call, &shown))))
 }
@@ -82,7 +86,7 @@ fn unknown() -> Reply {
 
 /// The token that the client speaks with, with its secret.
 pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
+    require_enabled(context)?;
     let Who::Token(accessor) = context.speaker.who else { return Err(unknown()) };
     let acl = context.view.store.acl();
     let token = acl.token(accessor).ok_or_else(unknown)?;
@@ -94,35 +98,35 @@ pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 
 /// Creates a token, or replaces what the one in the path gives.
 pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<TokenDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field(KIND))?;
+    let value = parse_definition::<TokenDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field_error(KIND))?;
     let acl = context.view.store.acl();
     let command = if text.is_empty() {
-        AclCommand::Create(created(context, acl, &object)?)
+        AclCommand::Create(new_token(context, acl, &object)?)
     } else {
-        AclCommand::Update(AclRow::Token(Arc::new(changed(context, acl, &object, text)?)))
+        AclCommand::Update(AclRow::Token(Arc::new(updated_token(context, acl, &object, text)?)))
     };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclRow, Reply> {
-    let string = |name| object.string(name).map_err(field(KIND));
+fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclRow, Reply> {
+    let string = |name| object.string(name).map_err(field_error(KIND));
     let written_accessor = string("AccessorID")?;
     let secret = string("SecretID")?;
-    let accessor = given_id(acl, &written_accessor, "AccessorID")?;
-    given_id(acl, &secret, "SecretID")?;
+    let accessor = client_chosen_id(acl, &written_accessor, "AccessorID")?;
+    client_chosen_id(acl, &secret, "SecretID")?;
     if !string("AuthMethod")?.is_empty() {
-        return Err(wrong("AuthMethod field is disallowed outside of login"));
+        return Err(invalid_request("AuthMethod field is disallowed outside of login"));
     }
-    let local = object.boolean("Local").map_err(field(KIND))?;
+    let local = object.boolean("Local").map_err(field_error(KIND))?;
     let token = Token {
         accessor: accessor.unwrap_or_default(),
         secret: Secret::from(secret),
         description: string("Description")?,
-        grants: grants::read(acl, object, Of::Token { local })?,
+        grants: grants::read(acl, object, Grantee::Token { local })?,
         local,
         created_ms: context.unix_ms,
         expires_ms: expiry(object, context.unix_ms)?,
@@ -132,7 +136,10 @@ fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclR
     if context.view.store.feature_level() < SPELLING_LEVEL {
         return Ok(AclRow::Token(Arc::new(token)));
     }
-    Ok(spelled(token, TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: end(object)? }))
+    Ok(spelled(
+        token,
+        TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: expiration_time(object)? },
+    ))
 }
 
 /// The row of a token that was written with these texts. Only those that would be shown differently are stored.
@@ -152,101 +159,102 @@ pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
 }
 
 /// An accessor or a secret that the client chose. None may serve as the other, even of another token.
-fn given_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, Reply> {
+fn client_chosen_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, Reply> {
     if text.is_empty() {
         return Ok(None);
     }
-    let given = id(text).ok_or_else(|| wrong(format!("Invalid Token: {name} - not a valid UUID")))?;
-    if given.to_string().starts_with(RESERVED) {
-        let why = format!("UUIDs with the prefix {RESERVED:?} are reserved");
-        return Err(wrong(format!("Invalid Token: {name} - {why}")));
+    let given = parse_id(text).ok_or_else(|| invalid_request(format!("Invalid Token: {name} - not a valid UUID")))?;
+    if given.to_string().starts_with(RESERVED_ID_PREFIX) {
+        let why = format!("UUIDs with the prefix {RESERVED_ID_PREFIX:?} are reserved");
+        return Err(invalid_request(format!("Invalid Token: {name} - {why}")));
     }
     let is_secret = |text: &str| acl.token_by(&digest(text)).is_some();
     if acl.token(given).is_some() || is_secret(text) || is_secret(&given.to_string()) {
-        return Err(wrong(format!("Invalid Token: {name} is already in use")));
+        return Err(invalid_request(format!("Invalid Token: {name} is already in use")));
     }
     Ok(Some(given))
 }
 
 /// When a token ends, as Unix time in ms.
 fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
-    let time = end(object)?;
-    if let Some(back) = object.get("ExpirationTTL").and_then(Value::as_str).and_then(|text| text.strip_prefix('-'))
-        && let Ok(span) = parse_duration(back)
+    let time = expiration_time(object)?;
+    if let Some(negated) = object.get("ExpirationTTL").and_then(Value::as_str).and_then(|text| text.strip_prefix('-'))
+        && let Ok(span) = parse_duration(negated)
     {
-        return Err(wrong(format!("Token Expiration TTL '-{}' should be > 0", format_duration(span))));
+        return Err(invalid_request(format!("Token Expiration TTL '-{}' should be > 0", format_duration(span))));
     }
-    let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
-    let ends_ms = match (ttl, time.as_str()) {
+    let ttl = object.duration("ExpirationTTL").map_err(field_error(KIND))?.filter(|ttl| !ttl.is_zero());
+    let expires_at_ms = match (ttl, time.as_str()) {
         (None, "") => return Ok(None),
         (Some(ttl), "") => now_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
-        (Some(_), _) => return Err(wrong("Token Expiration TTL and Expiration Time cannot both be set")),
-        (None, time) => given_time(time)?,
+        (Some(_), _) => return Err(invalid_request("Token Expiration TTL and Expiration Time cannot both be set")),
+        (None, time) => parse_expiration(time)?,
     };
-    if ends_ms < now_ms {
-        return Err(wrong("ExpirationTime cannot be before CreateTime"));
+    if expires_at_ms < now_ms {
+        return Err(invalid_request("ExpirationTime cannot be before CreateTime"));
     }
-    let life = Duration::from_millis(ends_ms - now_ms);
-    if life < LIFE_MIN {
-        let min = format_duration(LIFE_MIN);
-        let was = format_duration(life);
-        return Err(wrong(format!("ExpirationTime cannot be less than {min} in the future (was {was})")));
+    let lifetime = Duration::from_millis(expires_at_ms - now_ms);
+    if lifetime < TOKEN_TTL_MIN {
+        let min = format_duration(TOKEN_TTL_MIN);
+        let was = format_duration(lifetime);
+        return Err(invalid_request(format!("ExpirationTime cannot be less than {min} in the future (was {was})")));
     }
-    Ok(Some(ends_ms))
+    Ok(Some(expires_at_ms))
 }
 
 /// `ExpirationTime`; empty if there is none.
-fn end(object: &Object<'_>) -> Result<String, Reply> {
-    let text = object.string("ExpirationTime").map_err(field(KIND))?;
-    Ok(if text == NEVER { String::new() } else { text })
+fn expiration_time(object: &Object<'_>) -> Result<String, Reply> {
+    let text = object.string("ExpirationTime").map_err(field_error(KIND))?;
+    Ok(if text == ZERO_TIME { String::new() } else { text })
 }
 
-fn given_time(text: &str) -> Result<u64, Reply> {
-    let bad = || super::undecoded(KIND, format!("ExpirationTime: {text:?} is no time, as 2030-01-31T12:00:00Z is"));
+fn parse_expiration(text: &str) -> Result<u64, Reply> {
+    let bad =
+        || super::definition_error(KIND, format!("ExpirationTime: {text:?} is no time, as 2030-01-31T12:00:00Z is"));
     wire::read_rfc3339(text).ok_or_else(bad)
 }
 
 /// A token that is there, with what this definition gives. Its secret, its end and where it counts stay.
-fn changed(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) -> Result<Token, Reply> {
-    let accessor = id(text).ok_or_else(|| wrong("AccessorID is not a valid UUID"))?;
-    let string = |name| object.string(name).map_err(field(KIND));
+fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) -> Result<Token, Reply> {
+    let accessor = parse_id(text).ok_or_else(|| invalid_request("AccessorID is not a valid UUID"))?;
+    let string = |name| object.string(name).map_err(field_error(KIND));
     let given = string("AccessorID")?;
     if !given.is_empty() && !given.eq_ignore_ascii_case(text) {
         return Err(Reply::text(400, "Token Accessor ID in URL and payload do not match"));
     }
     let old = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
-    let old = old.ok_or_else(|| wrong(format!("Cannot find token {text:?}")))?;
+    let old = old.ok_or_else(|| invalid_request(format!("Cannot find token {text:?}")))?;
     let secret = string("SecretID")?;
     // Earlier releases stored a secret in lower case, whatever its client wrote.
     if !secret.is_empty() && digest(&secret) != old.digest && digest(&secret.to_lowercase()) != old.digest {
-        return Err(wrong("Changing a token's SecretID is not permitted"));
+        return Err(invalid_request("Changing a token's SecretID is not permitted"));
     }
-    if object.boolean("Local").map_err(field(KIND))? != old.local {
-        return Err(wrong(format!("Cannot toggle local mode of {text}")));
+    if object.boolean("Local").map_err(field_error(KIND))? != old.local {
+        return Err(invalid_request(format!("Cannot toggle local mode of {text}")));
     }
-    let time = end(object)?;
-    let given_ms = if time.is_empty() { old.expires_ms } else { Some(given_time(&time)?) };
-    let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
+    let time = expiration_time(object)?;
+    let given_ms = if time.is_empty() { old.expires_ms } else { Some(parse_expiration(&time)?) };
+    let ttl = object.duration("ExpirationTTL").map_err(field_error(KIND))?.filter(|ttl| !ttl.is_zero());
     // Times are shown in whole seconds.
     if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
-        return Err(wrong(format!("Cannot change expiration time of {text}")));
+        return Err(invalid_request(format!("Cannot change expiration time of {text}")));
     }
-    let grants = grants::read(acl, object, Of::Token { local: old.local })?;
+    let grants = grants::read(acl, object, Grantee::Token { local: old.local })?;
     Ok(Token { description: string("Description")?, grants, ..(**old).clone() })
 }
 
 /// Creates a token that gives what another one gives.
 pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = body::<TokenDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field(KIND))?;
-    let description = object.string("Description").map_err(field(KIND))?;
-    let found = id(text).and_then(|accessor| context.view.store.acl().token(accessor));
+    let value = parse_definition::<TokenDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field_error(KIND))?;
+    let description = object.string("Description").map_err(field_error(KIND))?;
+    let found = parse_id(text).and_then(|accessor| context.view.store.acl().token(accessor));
     let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown)?;
     if !old.method.is_empty() {
-        return Err(wrong("Cannot clone a token created from an auth method"));
+        return Err(invalid_request("Cannot clone a token created from an auth method"));
     }
     let token = Token {
         accessor: Uuid::nil(),
@@ -260,30 +268,36 @@ pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Rep
 }
 
 pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
-    enabled(context)?;
-    let accessor =
-        id(present(text, "token AccessorID")?).ok_or_else(|| wrong("Accessor ID is missing or an invalid UUID"))?;
+    require_enabled(context)?;
+    let accessor = parse_id(require_present(text, "token AccessorID")?)
+        .ok_or_else(|| invalid_request("Accessor ID is missing or an invalid UUID"))?;
     if accessor == Token::ANONYMOUS {
-        return Err(wrong("Delete operation not permitted on the anonymous token"));
+        return Err(invalid_request("Delete operation not permitted on the anonymous token"));
     }
     if context.speaker.who == Who::Token(accessor) {
-        return Err(wrong("Deletion of the request's authorization token is not permitted"));
+        return Err(invalid_request("Deletion of the request's authorization token is not permitted"));
     }
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Token(accessor))), WriteAnswer::Boolean))
 }
 
 /// The first token, which may do everything.
 pub fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    if !leads(context)? {
+    if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let unread =
-        |cause: &dyn std::fmt::Display| Reply::text(400, format!("Request decoding failed: {}", super::as_go(cause)));
-    let value = if call.body.is_empty() { Value::Null } else { value::<BootstrapRequest>(call, unread)? };
-    let secret = Object::of(&value).and_then(|object| object.string("BootstrapSecret")).map_err(|bad| unread(&bad))?;
-    if !secret.is_empty() && id(&secret).is_none() {
+    let body_error = |cause: &dyn std::fmt::Display| {
+        Reply::text(400, format!("Request decoding failed: {}", super::go_error_text(cause)))
+    };
+    let value = if call.body.is_empty() { Value::Null } else { parse_body_with::<BootstrapRequest>(call, body_error)? };
+    let secret =
+        Object::of(&value).and_then(|object| object.string("BootstrapSecret")).map_err(|bad| body_error(&bad))?;
+    if !secret.is_empty() && parse_id(&secret).is_none() {
         let whole = secret.len() == uuid::fmt::Hyphenated::LENGTH;
-        return Err(wrong(if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" }));
+        return Err(invalid_request(if whole {
+            "uuid is improperly formatted"
+        } else {
+            "uuid string is wrong length"
+        }));
     }
     let token = Token {
         secret: Secret::from(secret),

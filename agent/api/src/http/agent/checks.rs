@@ -4,7 +4,7 @@ use crate::call::filter::shape;
 use crate::call::{Act, Call, Plan, Reply};
 use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
 use crate::http::wire::{self, WireCheck};
-use crate::http::{Context, body, options, undecodable};
+use crate::http::{Context, decode_error, options, parse_body};
 use lictor_base::json::Object;
 use lictor_catalog::acl::Noting;
 use lictor_catalog::{Authorizer as _, Check, Query, Status};
@@ -29,7 +29,8 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 pub fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let spec = CheckSpec::parse(&body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    let spec =
+        CheckSpec::parse(&parse_body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
     // Its token is that of the request, whatever the body says.
     Ok(Plan::local(Change::RegisterCheck(CheckSpec { token: call.secret().to_owned(), ..spec })))
 }
@@ -45,7 +46,7 @@ pub fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
 
 /// The last changes of a check's status.
 pub fn history(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
-    let node = call.params.get("node").filter(|node| !node.is_empty()).unwrap_or(context.asked(call));
+    let node = call.params.get("node").filter(|node| !node.is_empty()).unwrap_or(context.called_node(call));
     options::read(context, call, Query::History { node: node.to_owned(), check: id.to_owned() })
 }
 
@@ -69,8 +70,8 @@ fn noted(call: &Call, id: &str, status: Status) -> Plan {
 
 /// A report with the status in the body.
 pub fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
-    let body = body::<CheckUpdate>(call)?;
-    let CheckUpdate { status: word, output } = Object::decode(&body).map_err(undecodable)?;
+    let body = parse_body::<CheckUpdate>(call)?;
+    let CheckUpdate { status: word, output } = Object::decode(&body).map_err(decode_error)?;
     let status = Status::parse(&word).ok_or_else(|| Reply::text(400, format!("Invalid check status: '{word}'")))?;
     Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output: output.unwrap_or_default() }))
 }

@@ -1,7 +1,7 @@
 //! Begins and ends a drain of the node, or of a service.
 
 use crate::call::{Call, Plan, Reply};
-use crate::http::{Context, answer, named, options};
+use crate::http::{Context, answer, options, require_name};
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_catalog::Refusal;
 use lictor_catalog::command::DRAIN_LEVEL;
@@ -30,7 +30,7 @@ pub(in crate::http) fn undo_service(_: &Context<'_>, _: &Call, id: &str) -> Resu
 
 /// The empty id would mean the node.
 fn service_id(id: &str) -> Result<ServiceId, Reply> {
-    named(id, "Missing service ID").map(ServiceId::from)
+    require_name(id, "Missing service ID").map(ServiceId::from)
 }
 
 fn begin(context: &Context<'_>, call: &Call, service_id: ServiceId) -> Result<Plan, Reply> {

@@ -5,7 +5,7 @@ use crate::call::filter::shape;
 use crate::call::{Act, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
-use crate::http::{Context, body, options};
+use crate::http::{Context, options, parse_body};
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::{Authorizer as _, Index};
@@ -52,7 +52,7 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
 }
 
 pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let body = body::<ServiceDefinition>(call)?;
+    let body = parse_body::<ServiceDefinition>(call)?;
     crate::http::expansion::registration(call, &body)?;
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
     let mut spec = ServiceSpec::parse(&body).map_err(invalid)?.located(context.facts.config.locality.as_ref());

@@ -34,12 +34,12 @@ pub(super) fn stats_with(context: &Context<'_>, wan: &WanStatus) -> Stats {
     lan.insert("health_score", local.health_score.to_string());
     let (ttls, others): (Vec<_>, Vec<_>) = local.checks.values().partition(|check| check.kind == "ttl");
     let ttls = ttls.len();
-    let run = others.iter().filter(|check| !check.id.is_maintenance()).count();
+    let monitors = others.iter().filter(|check| !check.id.is_maintenance()).count();
     let mut stats = Stats::from([
         (
             "agent",
             section([
-                ("check_monitors", run.to_string()),
+                ("check_monitors", monitors.to_string()),
                 ("check_ttls", ttls.to_string()),
                 ("checks", local.checks.len().to_string()),
                 ("services", local.services.len().to_string()),

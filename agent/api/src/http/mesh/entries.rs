@@ -23,15 +23,15 @@ pub fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Repl
 
 pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let undecodable = |cause: String| Reply::text(400, format!("Request decoding failed: {cause}"));
-    let mut entry = ConfigEntry::decode(&json(call).map_err(undecodable)?).map_err(|error| match error {
+    let decode_error = |cause: String| Reply::text(400, format!("Request decoding failed: {cause}"));
+    let mut entry = ConfigEntry::decode(&json(call).map_err(decode_error)?).map_err(|error| match error {
         DecodeError::Kind(kind) if kind == "bound-api-gateway" => {
             Reply::text(403, "Permission denied: only writeable by controller")
         }
         DecodeError::Kind(kind) if kind == "sameness-group" => {
             invalid("sameness-groups are an enterprise-only feature")
         }
-        error => undecodable(error.to_string()),
+        error => decode_error(error.to_string()),
     })?;
     let cas = cas(call)?;
     prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;

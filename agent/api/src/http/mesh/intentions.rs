@@ -57,7 +57,7 @@ pub fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source_name, destination_name) = names(call)?;
-    let body: Intention = document(call).map_err(crate::http::undecodable)?;
+    let body: Intention = document(call).map_err(crate::http::decode_error)?;
     let intention = Intention { source_name, destination_name, ..written(body).map_err(invalid)? };
     write(context, call, IntentionChange::Put(Box::new(intention)), WriteAnswer::Boolean)
 }
@@ -78,7 +78,7 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
         // As in Consul, where no rule can permit a write without a destination.
         return Err(Reply::text(403, "Permission denied"));
     }
-    write(context, call, IntentionChange::Create(dated(context, body, String::new())?), WriteAnswer::Id)
+    write(context, call, IntentionChange::Create(with_timestamps(context, body, String::new())?), WriteAnswer::Id)
 }
 
 pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
@@ -88,8 +88,8 @@ pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, R
 
 pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let id = written_id(id)?;
-    let body = document(call).map_err(crate::http::undecodable)?;
-    write(context, call, IntentionChange::Update(dated(context, body, id)?), WriteAnswer::Id)
+    let body = document(call).map_err(crate::http::decode_error)?;
+    write(context, call, IntentionChange::Update(with_timestamps(context, body, id)?), WriteAnswer::Id)
 }
 
 pub fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
@@ -113,7 +113,7 @@ fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: Wr
 }
 
 /// The fields of a body that a client can write. What would narrow the intention is refused rather than dropped.
-fn written(body: Intention) -> Result<Intention, &'static str> {
+fn writable_fields(body: Intention) -> Result<Intention, &'static str> {
     if body.jwt.is_some() || !body.source_peer.is_empty() {
         return Err("JWT and SourcePeer cannot be set on a single intention; write a service-intentions config entry");
     }
@@ -121,7 +121,7 @@ fn written(body: Intention) -> Result<Intention, &'static str> {
 }
 
 /// An intention that is written by ID.
-fn dated(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
+fn with_timestamps(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
     body.validate_with_id().map_err(invalid)?;
     let now = wire::rfc3339(context.unix_ms);
     Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..written(body).map_err(invalid)? }))

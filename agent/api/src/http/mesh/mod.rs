@@ -7,7 +7,7 @@ pub mod support;
 pub use intentions::{check, matched};
 
 use super::handler::json;
-use super::{Context, named, options};
+use super::{Context, options, require_name};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Method, Plan, Reply};
 use lictor_catalog::mesh::{ChainOverrides, ChainRequest};
@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 /// How a service is reached. A POST carries overrides.
 pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    let service = named(name, "Missing chain name")?;
+    let service = require_name(name, "Missing chain name")?;
     let elsewhere = call.params.get("compile-dc").filter(|name| !name.is_empty());
     let datacenter = elsewhere.unwrap_or(&context.facts.config.datacenter).to_owned();
     let mut overrides = ChainOverrides::default();
@@ -46,7 +46,7 @@ pub(super) fn endpoints(
     origin: Origin,
     with_checks: bool,
 ) -> Result<Plan, Reply> {
-    let service = named(name, "Missing service name")?;
+    let service = require_name(name, "Missing service name")?;
     let tags = options::tags(call);
     let meta = options::node_meta(call);
     let passing = with_checks && options::passing(call)?;
@@ -57,13 +57,13 @@ pub(super) fn endpoints(
 
 /// The services behind a gateway.
 pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    read(context, call, MeshQuery::GatewayServices(named(name, "Missing gateway name")?))
+    read(context, call, MeshQuery::GatewayServices(require_name(name, "Missing gateway name")?))
 }
 
 /// What an agent merges into the registration of a proxy.
 pub fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let upstreams = call.params.all("upstream").map(str::to_owned).collect();
-    read(context, call, MeshQuery::Defaults(named(name, "Missing service name")?, upstreams))
+    read(context, call, MeshQuery::Defaults(require_name(name, "Missing service name")?, upstreams))
 }
 
 fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Reply> {

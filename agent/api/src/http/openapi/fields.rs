@@ -12,17 +12,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 /// The schema of a body, with the schemas that it refers to by name.
-struct Known {
+struct BodySchema {
     root: Value,
     named: Map<String, Value>,
 }
 
 /// The bodies that were read so far, by the names of their types: an agent reads few of them, and a schema is large.
-static KNOWN: Mutex<BTreeMap<Cow<'static, str>, Arc<Known>>> = Mutex::new(BTreeMap::new());
+static SCHEMAS: Mutex<BTreeMap<Cow<'static, str>, Arc<BodySchema>>> = Mutex::new(BTreeMap::new());
 
-impl Known {
+impl BodySchema {
     fn of<T: JsonSchema>() -> Arc<Self> {
-        let mut known = lock(&KNOWN);
+        let mut known = lock(&SCHEMAS);
         Arc::clone(known.entry(T::schema_name()).or_insert_with(|| {
             let mut schemas = generator(Contract::Deserialize);
             let root = schemas.subschema_for::<T>().into();
@@ -30,10 +30,10 @@ impl Known {
         }))
     }
 
-    fn within(&self, schema: &Value, value: &Value) -> Result<(), Unknown> {
-        let schema = self.resolved(schema);
+    fn check_value(&self, schema: &Value, value: &Value) -> Result<(), Unknown> {
+        let schema = self.resolve(schema);
         match value {
-            Value::Array(items) => items.iter().try_for_each(|item| self.within(&schema["items"], item)),
+            Value::Array(items) => items.iter().try_for_each(|item| self.check_value(&schema["items"], item)),
             Value::Object(fields) => fields.iter().try_for_each(|(name, value)| self.field(schema, name, value)),
             _ => Ok(()),
         }
@@ -42,21 +42,21 @@ impl Known {
     fn field(&self, schema: &Value, name: &str, value: &Value) -> Result<(), Unknown> {
         // A map may have any keys.
         let Some(known) = schema["properties"].as_object() else {
-            return self.within(&schema["additionalProperties"], value);
+            return self.check_value(&schema["additionalProperties"], value);
         };
         if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| same(scope, name)) {
             let refused = || Err(Unknown::Scope { field: name.to_owned(), scopes });
             return if is_default(value) { Ok(()) } else { refused() };
         }
         match known.iter().find(|(known, _)| same(known, name)) {
-            Some((_, schema)) => self.within(schema, value),
+            Some((_, schema)) => self.check_value(schema, value),
             None if schema["additionalProperties"] == Value::Bool(false) => Err(Unknown::Field(name.to_owned())),
             None => Ok(()),
         }
     }
 
     /// Resolves a reference to its schema; also if `null` is an alternative.
-    fn resolved<'s>(&'s self, schema: &'s Value) -> &'s Value {
+    fn resolve<'s>(&'s self, schema: &'s Value) -> &'s Value {
         let branches = schema["anyOf"].as_array().into_iter().flatten();
         let reference = branches.chain([schema]).find_map(|branch| branch["$ref"].as_str());
         reference.and_then(|path| self.named.get(path.rsplit('/').next()?)).unwrap_or(schema)
@@ -80,10 +80,10 @@ pub enum Unknown {
 /// # Errors
 /// [`Unknown`], with the field as it was written.
 pub fn check<T: JsonSchema>(body: &Value) -> Result<(), Unknown> {
-    let known = Known::of::<T>();
+    let known = BodySchema::of::<T>();
     match body {
-        Value::Array(items) => items.iter().try_for_each(|item| known.within(&known.root, item)),
-        one => known.within(&known.root, one),
+        Value::Array(items) => items.iter().try_for_each(|item| known.check_value(&known.root, item)),
+        one => known.check_value(&known.root, one),
     }
 }
 
@@ -127,9 +127,9 @@ mod tests {
             let Some(Content::Json(make)) = route.doc.body else { continue };
             let mut schemas = generator(Contract::Deserialize);
             let root = make(&mut schemas).into();
-            let known = Known { root, named: schemas.take_definitions(true) };
+            let known = BodySchema { root, named: schemas.take_definitions(true) };
             let schema = if known.root["items"].is_null() { &known.root } else { &known.root["items"] };
-            assert!(known.resolved(schema)["properties"].is_object(), "{}", route.pattern.template());
+            assert!(known.resolve(schema)["properties"].is_object(), "{}", route.pattern.template());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The routes of access control.
 
-use super::entries::{change, get, put};
-use super::responses::{ABSENT, OFF, SENSELESS, TRUE};
+use super::entries::{agent_put, catalog_write, get};
+use super::responses::{ACL_DISABLED, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::acl;
 use crate::http::openapi::acl::{
@@ -19,124 +19,130 @@ use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
 
 pub(super) const BOOTSTRAP: &[Route] =
-    &[change(Method::Put, "/v1/acl/bootstrap", Open, Body::Json, acl::tokens::bootstrap)
+    &[catalog_write(Method::Put, "/v1/acl/bootstrap", Open, Body::Json, acl::tokens::bootstrap)
         .says("Creates the bootstrap token, which has all permissions", &[], one::<WireToken<'_>>())
         .may_read(json::<Option<BootstrapRequest>>())
-        .or(&[OFF, words(403, "ACLs are already bootstrapped."), SENSELESS])];
+        .or(&[ACL_DISABLED, words(403, "ACLs are already bootstrapped."), INVALID_REQUEST])];
 
 pub(super) const ROUTES: &[Route] = &[
-    change(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
+    catalog_write(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())
         .reads(json::<LoginRequest>())
-        .or(&[OFF, words(403, "There is no such auth method, or its rules grant nothing."), SENSELESS]),
-    change(Method::Post, "/v1/acl/logout", Filtered, Body::None, acl::login::logout)
+        .or(&[ACL_DISABLED, words(403, "There is no such auth method, or its rules grant nothing."), INVALID_REQUEST]),
+    catalog_write(Method::Post, "/v1/acl/logout", Filtered, Body::None, acl::login::logout)
         .says("Deletes the client's token, which a login has made", &[], TRUE)
-        .or(&[OFF]),
+        .or(&[ACL_DISABLED]),
     get("/v1/acl/tokens", Read(Resource::Acl), Catalog, acl::tokens::list)
         .says("All tokens", &[param::READ, param::TOKENS], list::<WireToken<'_>>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/token/self", Own, Catalog, acl::tokens::own)
         .says("The caller's token", &[], one::<WireToken<'_>>())
-        .or(&[OFF]),
-    change(Method::Put, "/v1/acl/token", Write(Resource::Acl), Body::Json, acl::tokens::put)
+        .or(&[ACL_DISABLED]),
+    catalog_write(Method::Put, "/v1/acl/token", Write(Resource::Acl), Body::Json, acl::tokens::put)
         .says("Creates a token", &[], one::<WireToken<'_>>())
         .reads(json::<TokenDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/token/{id}", Read(Resource::Acl), Catalog, acl::tokens::get)
         .says("A token", &[param::READ, param::EXPANDED], &[json::<WireToken<'_>>(), json::<WireExpanded<'_>>()])
-        .or(&[OFF, SENSELESS]),
-    change(Method::Put, "/v1/acl/token/{id}", Write(Resource::Acl), Body::Json, acl::tokens::put)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/acl/token/{id}", Write(Resource::Acl), Body::Json, acl::tokens::put)
         .says("Updates a token", &[], one::<WireToken<'_>>())
         .reads(json::<TokenDefinition>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Delete, "/v1/acl/token/{id}", Write(Resource::Acl), Body::None, acl::tokens::delete)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/acl/token/{id}", Write(Resource::Acl), Body::None, acl::tokens::delete)
         .says("Deletes a token", &[], TRUE)
-        .or(&[OFF, ABSENT, SENSELESS]),
-    change(Method::Put, "/v1/acl/token/{id}/clone", Write(Resource::Acl), Body::Json, acl::tokens::clone)
+        .or(&[ACL_DISABLED, NOT_FOUND, INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/acl/token/{id}/clone", Write(Resource::Acl), Body::Json, acl::tokens::clone)
         .says("Creates a token with the permissions of another", &[], one::<WireToken<'_>>())
         .reads(json::<TokenDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/policies", Read(Resource::Acl), Catalog, acl::policies::list)
         .says("All policies, without their rules", &[param::READ], list::<WirePolicyListed<'_>>())
-        .or(&[OFF]),
-    change(Method::Put, "/v1/acl/policy", Write(Resource::Acl), Body::Json, acl::policies::put)
+        .or(&[ACL_DISABLED]),
+    catalog_write(Method::Put, "/v1/acl/policy", Write(Resource::Acl), Body::Json, acl::policies::put)
         .says("Creates a policy", &[], one::<WirePolicy<'_>>())
         .reads(json::<PolicyDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/policy/name/{name}", Read(Resource::Acl), Catalog, acl::policies::get_named)
         .says("A policy, by its name", &[param::READ], one::<WirePolicy<'_>>())
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, NOT_FOUND]),
     get("/v1/acl/policy/{id}", Read(Resource::Acl), Catalog, acl::policies::get)
         .says("A policy", &[param::READ], one::<WirePolicy<'_>>())
-        .or(&[OFF, ABSENT]),
-    change(Method::Put, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::Json, acl::policies::put)
+        .or(&[ACL_DISABLED, NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::Json, acl::policies::put)
         .says("Replaces a policy", &[], one::<WirePolicy<'_>>())
         .reads(json::<PolicyDefinition>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Delete, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::None, acl::policies::delete)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::None, acl::policies::delete)
         .says("Deletes a policy", &[], TRUE)
-        .or(&[OFF, ABSENT, SENSELESS]),
+        .or(&[ACL_DISABLED, NOT_FOUND, INVALID_REQUEST]),
     get("/v1/acl/roles", Read(Resource::Acl), Catalog, acl::roles::list)
         .says("All roles", &[param::READ, param::ROLES], list::<WireRole<'_>>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Put, "/v1/acl/role", Write(Resource::Acl), Body::Json, acl::roles::put)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/acl/role", Write(Resource::Acl), Body::Json, acl::roles::put)
         .says("Creates a role", &[], one::<WireRole<'_>>())
         .reads(json::<RoleDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/role/name/{name}", Read(Resource::Acl), Catalog, acl::roles::get_named)
         .says("A role, by its name", &[param::READ], one::<WireRole<'_>>())
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, NOT_FOUND]),
     get("/v1/acl/role/{id}", Read(Resource::Acl), Catalog, acl::roles::get)
         .says("A role", &[param::READ], one::<WireRole<'_>>())
-        .or(&[OFF, ABSENT]),
-    change(Method::Put, "/v1/acl/role/{id}", Write(Resource::Acl), Body::Json, acl::roles::put)
+        .or(&[ACL_DISABLED, NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/acl/role/{id}", Write(Resource::Acl), Body::Json, acl::roles::put)
         .says("Replaces a role", &[], one::<WireRole<'_>>())
         .reads(json::<RoleDefinition>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Delete, "/v1/acl/role/{id}", Write(Resource::Acl), Body::None, acl::roles::delete)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/acl/role/{id}", Write(Resource::Acl), Body::None, acl::roles::delete)
         .says("Deletes a role", &[], TRUE)
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, NOT_FOUND]),
     get("/v1/acl/auth-methods", Read(Resource::Acl), Catalog, acl::methods::list)
         .says("All auth methods, without their configuration", &[param::READ], list::<WireMethod<'_>>())
-        .or(&[OFF]),
-    change(Method::Put, "/v1/acl/auth-method", Write(Resource::Acl), Body::Json, acl::methods::put)
+        .or(&[ACL_DISABLED]),
+    catalog_write(Method::Put, "/v1/acl/auth-method", Write(Resource::Acl), Body::Json, acl::methods::put)
         .says("Sets an auth method", &[], one::<WireMethod<'_>>())
         .reads(json::<AuthMethodDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/auth-method/{name}", Read(Resource::Acl), Catalog, acl::methods::get)
         .says("An auth method", &[param::READ], one::<WireMethod<'_>>())
-        .or(&[OFF, ABSENT]),
-    change(Method::Put, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::Json, acl::methods::put)
+        .or(&[ACL_DISABLED, NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::Json, acl::methods::put)
         .says("Sets the auth method of this name", &[], one::<WireMethod<'_>>())
         .reads(json::<AuthMethodDefinition>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Delete, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::None, acl::methods::delete)
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::None, acl::methods::delete)
         .says("Deletes an auth method, with its binding rules and the tokens of its logins", &[], TRUE)
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, NOT_FOUND]),
     get("/v1/acl/binding-rules", Read(Resource::Acl), Catalog, acl::methods::list_rules)
         .says("All binding rules", &[param::READ, param::RULES], list::<WireBinding<'_>>())
-        .or(&[OFF]),
-    change(Method::Put, "/v1/acl/binding-rule", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
+        .or(&[ACL_DISABLED]),
+    catalog_write(Method::Put, "/v1/acl/binding-rule", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
         .says("Creates a binding rule", &[], one::<WireBinding<'_>>())
         .reads(json::<BindingRuleDefinition>())
-        .or(&[OFF, SENSELESS]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
     get("/v1/acl/binding-rule/{id}", Read(Resource::Acl), Catalog, acl::methods::get_rule)
         .says("A binding rule", &[param::READ], one::<WireBinding<'_>>())
-        .or(&[OFF, ABSENT]),
-    change(Method::Put, "/v1/acl/binding-rule/{id}", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
+        .or(&[ACL_DISABLED, NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/acl/binding-rule/{id}", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
         .says("Replaces a binding rule", &[], one::<WireBinding<'_>>())
         .reads(json::<BindingRuleDefinition>())
-        .or(&[OFF, SENSELESS]),
-    change(Method::Delete, "/v1/acl/binding-rule/{id}", Write(Resource::Acl), Body::None, acl::methods::delete_rule)
-        .says("Deletes a binding rule", &[], TRUE)
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, INVALID_REQUEST]),
+    catalog_write(
+        Method::Delete,
+        "/v1/acl/binding-rule/{id}",
+        Write(Resource::Acl),
+        Body::None,
+        acl::methods::delete_rule,
+    )
+    .says("Deletes a binding rule", &[], TRUE)
+    .or(&[ACL_DISABLED, NOT_FOUND]),
     get("/v1/acl/templated-policies", Read(Resource::Acl), Catalog, acl::templates::list)
         .says("The templates for policies, by name", &[], one::<BTreeMap<String, WireTemplate>>())
-        .or(&[OFF]),
+        .or(&[ACL_DISABLED]),
     get("/v1/acl/templated-policy/name/{name}", Read(Resource::Acl), Catalog, acl::templates::get)
         .says("A template for policies", &[], one::<WireTemplate>())
-        .or(&[OFF]),
-    change(
+        .or(&[ACL_DISABLED]),
+    catalog_write(
         Method::Post,
         "/v1/acl/templated-policy/preview/{name}",
         Read(Resource::Acl),
@@ -145,13 +151,13 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .says("The policy that a template generates", &[], one::<WirePolicy<'_>>())
     .reads(json::<Variables>())
-    .or(&[OFF]),
+    .or(&[ACL_DISABLED]),
     Route {
         method: Method::Post,
         ..put("/v1/internal/acl/authorize", Filtered, Body::Json, acl::rights::authorize)
             .says("Whether the client's token allows each of these", &[], list::<acl::rights::Decision>())
             .reads(json::<Vec<Wish>>())
-            .or(&[OFF])
+            .or(&[ACL_DISABLED])
     },
     get("/v1/acl/why", Filtered, Catalog, acl::rights::why)
         .says(
@@ -159,9 +165,9 @@ pub(super) const ROUTES: &[Route] = &[
             &[param::WHY],
             one::<acl::rights::Reason>(),
         )
-        .or(&[OFF]),
-    put("/v1/agent/token/{name}", Write(Resource::Agent), Body::Json, acl::agent::set)
+        .or(&[ACL_DISABLED]),
+    agent_put("/v1/agent/token/{name}", Write(Resource::Agent), Body::Json, acl::agent::set)
         .says("Sets one of the agent's tokens", &[], &[])
         .reads(json::<AgentTokenGiven>())
-        .or(&[OFF, ABSENT]),
+        .or(&[ACL_DISABLED, NOT_FOUND]),
 ];

@@ -1,7 +1,10 @@
 //! The routes below `/v1/agent`.
 
-use super::entries::{delete, get, put};
-use super::responses::{ABSENT, DRAIN_CONFLICT, DRAIN_FAILED, NOT_A_DRAIN, TTL, UNRUNNABLE, UNWELL, UNWELL_SEVERAL};
+use super::entries::{agent_delete, agent_put, get};
+use super::responses::{
+    DRAIN_CONFLICT, DRAIN_FAILED, INSTANCES_UNHEALTHY, NOT_A_DRAIN, NOT_FOUND, REGISTRATION_FAILED, SERVICE_UNHEALTHY,
+    TTL_ERRORS,
+};
 use crate::call::{Method, Plan};
 use crate::http::agent::health::Fare;
 use crate::http::agent::identity::{Identity, Version};
@@ -53,37 +56,37 @@ pub(super) const NODE: &[Route] = &[
         &[param::WAN, param::MEMBERS, param::FILTER],
         list::<WireMember<'_>>(),
     ),
-    put("/v1/agent/join/{address}", Write(Resource::Agent), Body::None, agent::members::join)
+    agent_put("/v1/agent/join/{address}", Write(Resource::Agent), Body::None, agent::members::join)
         .says("Joins a member", &[param::WAN], &[])
         .or(&[words(500, "It does not respond, or refuses.")]),
-    put("/v1/agent/leave", Write(Resource::Agent), Body::None, agent::members::leave).says(
+    agent_put("/v1/agent/leave", Write(Resource::Agent), Body::None, agent::members::leave).says(
         "Leaves, and ends the agent",
         &[],
         &[],
     ),
-    put("/v1/agent/reload", Write(Resource::Agent), Body::None, agent::members::reload)
+    agent_put("/v1/agent/reload", Write(Resource::Agent), Body::None, agent::members::reload)
         .says("Reloads the configuration", &[param::REPORT], one::<Reloaded>())
         .or(&[words(500, "The text names each mistake. What such a file held before stays in effect.")]),
-    put("/v1/agent/force-leave/{node}", Write(Resource::Operator), Body::None, agent::members::force_leave)
+    agent_put("/v1/agent/force-leave/{node}", Write(Resource::Operator), Body::None, agent::members::force_leave)
         .says("Forces a failed member into the left state", &[param::SEND_AWAY], &[])
         .or(&[words(500, "No member has this name.")]),
-    put("/v1/agent/maintenance", Write(Resource::Node), Body::None, agent::maintenance::node).says(
+    agent_put("/v1/agent/maintenance", Write(Resource::Node), Body::None, agent::maintenance::node).says(
         "Begins or ends maintenance of this node",
         &[param::MAINTENANCE],
         &[],
     ),
-    put("/v1/agent/drain/node", Write(Resource::Node), Body::None, agent::drain::node)
+    agent_put("/v1/agent/drain/node", Write(Resource::Node), Body::None, agent::drain::node)
         .says("Drains this node", &[param::DRAIN], &[])
         .or(&[DRAIN_CONFLICT, DRAIN_FAILED]),
-    delete("/v1/agent/drain/node", Write(Resource::Node), agent::drain::undo_node)
+    agent_delete("/v1/agent/drain/node", Write(Resource::Node), agent::drain::undo_node)
         .says("Ends the drain of this node", &[], &[])
         .or(&[NOT_A_DRAIN]),
-    put("/v1/agent/drain/service/{id}", Filtered, Body::None, agent::drain::service)
+    agent_put("/v1/agent/drain/service/{id}", Filtered, Body::None, agent::drain::service)
         .says("Drains a service of this agent", &[param::DRAIN], &[])
-        .or(&[ABSENT, DRAIN_CONFLICT, DRAIN_FAILED]),
-    delete("/v1/agent/drain/service/{id}", Filtered, agent::drain::undo_service)
+        .or(&[NOT_FOUND, DRAIN_CONFLICT, DRAIN_FAILED]),
+    agent_delete("/v1/agent/drain/service/{id}", Filtered, agent::drain::undo_service)
         .says("Ends the drain of a service of this agent", &[], &[])
-        .or(&[ABSENT, NOT_A_DRAIN]),
+        .or(&[NOT_FOUND, NOT_A_DRAIN]),
 ];
 
 pub(super) const SERVICES: &[Route] = &[
@@ -94,52 +97,52 @@ pub(super) const SERVICES: &[Route] = &[
     ),
     get("/v1/agent/service/{id}", Filtered, Agent, agent::services::show)
         .says("A service of this agent", &[param::HASH], one::<AgentService<'_>>())
-        .or(&[ABSENT]),
-    put("/v1/agent/service/register", Filtered, Body::Json, agent::services::register)
+        .or(&[NOT_FOUND]),
+    agent_put("/v1/agent/service/register", Filtered, Body::Json, agent::services::register)
         .says("Registers a service of this agent, with its checks", &[param::REGISTER], &[])
         .reads(json::<body::ServiceDefinition>())
-        .or(&[UNRUNNABLE]),
-    put("/v1/agent/service/deregister/{id}", Filtered, Body::None, agent::services::deregister)
+        .or(&[REGISTRATION_FAILED]),
+    agent_put("/v1/agent/service/deregister/{id}", Filtered, Body::None, agent::services::deregister)
         .says("Removes a service of this agent", &[], &[])
-        .or(&[ABSENT]),
-    put("/v1/agent/service/maintenance/{id}", Filtered, Body::None, agent::maintenance::service)
+        .or(&[NOT_FOUND]),
+    agent_put("/v1/agent/service/maintenance/{id}", Filtered, Body::None, agent::maintenance::service)
         .says("Begins or ends maintenance of a service of this agent", &[param::MAINTENANCE], &[])
-        .or(&[ABSENT]),
+        .or(&[NOT_FOUND]),
     get("/v1/agent/checks", Filtered, Agent, agent::checks::list).says(
         "This agent's checks by id",
         &[param::FILTER],
         one::<BTreeMap<String, WireCheck<'_>>>(),
     ),
-    put("/v1/agent/check/register", Filtered, Body::Json, agent::checks::register)
+    agent_put("/v1/agent/check/register", Filtered, Body::Json, agent::checks::register)
         .says("Registers a check of this agent", &[], &[])
         .reads(json::<body::CheckDefinition>())
-        .or(&[words(404, "There is no such service."), UNRUNNABLE]),
-    put("/v1/agent/check/deregister/{check}", Filtered, Body::None, agent::checks::deregister)
+        .or(&[words(404, "There is no such service."), REGISTRATION_FAILED]),
+    agent_put("/v1/agent/check/deregister/{check}", Filtered, Body::None, agent::checks::deregister)
         .says("Removes a check of this agent", &[], &[])
-        .or(&[ABSENT]),
-    put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
+        .or(&[NOT_FOUND]),
+    agent_put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
         .says("Runs a check of this agent now, and responds when that is done; an addition to Consul's API", &[], &[])
-        .or(&[ABSENT, words(500, "It is never run.")]),
+        .or(&[NOT_FOUND, words(500, "It is never run.")]),
     get("/v1/agent/check/history/{check}", Filtered, Catalog, agent::checks::history)
         .says(
             "The last changes of a check's status, the oldest first; an addition to Consul's API",
             &[param::READ, param::ON],
             list::<WireTransition<'_>>(),
         )
-        .or(&[ABSENT]),
-    put("/v1/agent/check/pass/{check}", Filtered, Body::None, agent::checks::pass)
+        .or(&[NOT_FOUND]),
+    agent_put("/v1/agent/check/pass/{check}", Filtered, Body::None, agent::checks::pass)
         .says("Reports that a TTL check passes", &[param::NOTE], &[])
-        .or(TTL),
-    put("/v1/agent/check/warn/{check}", Filtered, Body::None, agent::checks::warn)
+        .or(TTL_ERRORS),
+    agent_put("/v1/agent/check/warn/{check}", Filtered, Body::None, agent::checks::warn)
         .says("Reports that a TTL check warns", &[param::NOTE], &[])
-        .or(TTL),
-    put("/v1/agent/check/fail/{check}", Filtered, Body::None, agent::checks::fail)
+        .or(TTL_ERRORS),
+    agent_put("/v1/agent/check/fail/{check}", Filtered, Body::None, agent::checks::fail)
         .says("Reports that a TTL check is critical", &[param::NOTE], &[])
-        .or(TTL),
-    put("/v1/agent/check/update/{check}", Filtered, Body::Json, agent::checks::update)
+        .or(TTL_ERRORS),
+    agent_put("/v1/agent/check/update/{check}", Filtered, Body::Json, agent::checks::update)
         .says("Reports the status of a TTL check", &[], &[])
         .reads(json::<body::CheckUpdate>())
-        .or(TTL),
+        .or(TTL_ERRORS),
     get("/v1/agent/connect/ca/roots", Open, Catalog, connect::kept_roots).says(
         "The roots that sign, or have signed, certificates of services",
         &[param::READ, param::PEM],
@@ -158,12 +161,12 @@ pub(super) const SERVICES: &[Route] = &[
     },
     get("/v1/agent/health/service/id/{id}", Filtered, Agent, agent::health::by_id)
         .says("The health of a service of this agent", &[param::FORMAT], &[json::<Fare<'_>>(), TEXT])
-        .or(UNWELL),
+        .or(SERVICE_UNHEALTHY),
     get("/v1/agent/health/service/name/{service}", Read(Resource::Service), Agent, agent::health::by_name)
         .says(
             "The health of the instances of a service on this agent; the worst decides the status",
             &[param::FORMAT],
             &[json::<Vec<Fare<'_>>>(), TEXT],
         )
-        .or(UNWELL_SEVERAL),
+        .or(INSTANCES_UNHEALTHY),
 ];

@@ -1,7 +1,7 @@
 //! The routes of the catalog and of network coordinates.
 
-use super::entries::{change, get};
-use super::responses::{ABSENT, SENSELESS, TRUE};
+use super::entries::{catalog_write, get};
+use super::responses::{INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::openapi::mesh::Document;
 use crate::http::openapi::{body, json, list, one, param};
@@ -57,14 +57,14 @@ pub(super) const READS: &[Route] = &[
 ];
 
 pub(super) const WRITES: &[Route] = &[
-    change(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
+    catalog_write(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
         .says("Registers a node, a service on it and checks", &[param::HERE], TRUE)
         .reads(json::<body::Registration>())
-        .or(&[SENSELESS]),
-    change(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
         .says("Removes a service, a check or a whole node from the catalog", &[param::HERE], TRUE)
         .reads(json::<body::Deregistration>())
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
 ];
 
 pub(super) const COORDINATES: &[Route] = &[
@@ -80,9 +80,9 @@ pub(super) const COORDINATES: &[Route] = &[
     ),
     get("/v1/coordinate/node/{node}", Filtered, Catalog, coordinate::node)
         .says("The coordinate of a node", &[param::READ, param::SEGMENT], list::<WirePlace<'_>>())
-        .or(&[ABSENT]),
-    change(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
+        .or(&[NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
         .says("Sets the coordinate of a node", &[param::HERE], &[])
         .reads(json::<body::CoordinateUpdate>())
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
 ];

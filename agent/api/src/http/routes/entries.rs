@@ -11,16 +11,16 @@ pub(super) const fn get(pattern: &'static str, permission: Permission, served_by
 }
 
 /// A PUT that the agent answers itself.
-pub(super) const fn put(pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
+pub(super) const fn agent_put(pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
     Entry { method: Method::Put, pattern, permission, body, served_by: Agent, handler }
 }
 
 /// A DELETE that the agent answers itself.
-pub(super) const fn delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
+pub(super) const fn agent_delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
     Entry { method: Method::Delete, pattern, permission, body: Body::None, served_by: Agent, handler }
 }
 
-pub(super) const fn change(
+pub(super) const fn catalog_write(
     method: Method,
     pattern: &'static str,
     permission: Permission,
@@ -31,7 +31,7 @@ pub(super) const fn change(
 }
 
 /// A change of the keys of gossip, which any agent can have all members make.
-pub(super) const fn change_key(method: Method) -> Entry {
+pub(super) const fn keyring_write(method: Method) -> Entry {
     let pattern = "/v1/operator/keyring";
     let permission = Permission::Write(Resource::Keyring);
     Entry { method, pattern, permission, body: Body::Json, served_by: Agent, handler: keyring::change }

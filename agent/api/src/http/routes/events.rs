@@ -1,6 +1,6 @@
 //! The routes of user events and of `/v1/watch`.
 
-use super::entries::{get, put};
+use super::entries::{agent_put, get};
 use crate::http::openapi::{BYTES, EVENTS, list, one, param, words};
 use crate::http::route::Permission::{Filtered, Write};
 use crate::http::route::ServedBy::Agent;
@@ -10,7 +10,7 @@ use crate::http::{event, watch};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] = &[
-    put("/v1/event/fire/{name}", Write(Resource::Event), Body::Payload, event::fire)
+    agent_put("/v1/event/fire/{name}", Write(Resource::Event), Body::Payload, event::fire)
         .says("Fires a user event; the body is its payload", &[param::EVENT], one::<WireEvent<'_>>())
         .may_read(BYTES)
         .or(&[words(500, "It is too large for gossip, or the agent is leaving.")]),

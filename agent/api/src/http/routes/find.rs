@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Parameters, and headers that were turned into parameters, that may only name the default.
-const SCOPES: [(&str, &str, &str); 4] = [
+const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
     ("ns", "query parameter: \"ns\"", "Namespaces"),
     ("partition", "query parameter: \"partition\"", "Partitions"),
     ("x-consul-namespace", "header: \"X-Consul-Namespace\"", "Namespaces"),
@@ -52,7 +52,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     if !may_write(facts, call) {
         return Found::Answer(Reply::text(403, "Access is restricted"));
     }
-    for (name, shown, what) in SCOPES {
+    for (name, shown, what) in ENTERPRISE_SCOPES {
         if call.params.get(name).is_some_and(|value| !value.is_empty() && !value.eq_ignore_ascii_case("default")) {
             return Found::Answer(Reply::text(
                 400,
@@ -60,7 +60,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
             ));
         }
     }
-    let Some((pattern, id)) = best(path) else { return Found::Answer(unknown(path)) };
+    let Some((pattern, id)) = best_match(path) else { return Found::Answer(no_route(path)) };
     let mut methods = candidates(path).filter(|route| route.pattern == pattern);
     match methods.clone().find(|route| route.method == call.method) {
         Some(route) => Found::Route(route, decode(id).unwrap_or_default()),
@@ -94,7 +94,7 @@ fn is_blocked(prefixes: &[String], path: &str) -> bool {
         return false;
     }
     // `/v1/kv` is served as `/v1/kv/`.
-    let path = best(path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
+    let path = best_match(path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
     let decoded = decode(&path).unwrap_or_default();
     prefixes.iter().any(|prefix| {
         path.starts_with(prefix)
@@ -116,7 +116,7 @@ fn may_write(facts: &Facts, call: &Call) -> bool {
 
 /// The kind of body that a call may have, known before the body is read.
 pub fn body(method: Method, path: &str) -> Body {
-    best(path)
+    best_match(path)
         .and_then(|(pattern, _)| candidates(path).find(|route| route.pattern == pattern && route.method == method))
         .map_or(Body::None, |route| route.body)
 }
@@ -135,12 +135,12 @@ fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
 }
 
 /// The most specific pattern for a path, and the id in it.
-fn best(path: &str) -> Option<(Pattern, &str)> {
+fn best_match(path: &str) -> Option<(Pattern, &str)> {
     let of = candidates(path).filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
     of.max_by_key(|(pattern, _)| pattern.weight())
 }
 
-fn unknown(path: &str) -> Reply {
+fn no_route(path: &str) -> Reply {
     if path == "/" {
         return Reply::text(
             200,
@@ -153,25 +153,25 @@ fn unknown(path: &str) -> Reply {
 /// The path without redundant parts: repeated slashes, and segments `.` and `..` with those that they cancel. Go's
 /// servers redirect clients there. Such parts of a key are percent-encoded: `/v1/kv/a%2F%2Fb`, `/v1/kv/%2E`.
 fn clean(path: &str) -> Cow<'_, str> {
-    let says_all = |segment: &str| !matches!(segment, "" | "." | "..");
+    let is_plain = |segment: &str| !matches!(segment, "" | "." | "..");
     let Some((segments, last)) = path.strip_prefix('/').map(|rest| rest.rsplit_once('/').unwrap_or(("", rest))) else {
         return Cow::Borrowed(path);
     };
-    let is_clean = (segments.is_empty() || segments.split('/').all(says_all)) && (last.is_empty() || says_all(last));
+    let is_clean = (segments.is_empty() || segments.split('/').all(is_plain)) && (last.is_empty() || is_plain(last));
     if is_clean && !path.starts_with("//") {
         return Cow::Borrowed(path);
     }
-    let mut kept: Vec<&str> = Vec::new();
+    let mut remaining: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment {
             "" | "." => {}
-            ".." => drop(kept.pop()),
-            segment => kept.push(segment),
+            ".." => drop(remaining.pop()),
+            segment => remaining.push(segment),
         }
     }
     // As in Go, only a slash at the very end stays.
-    let end = if path.ends_with('/') && !kept.is_empty() { "/" } else { "" };
-    Cow::Owned(format!("/{}{end}", kept.join("/")))
+    let end = if path.ends_with('/') && !remaining.is_empty() { "/" } else { "" };
+    Cow::Owned(format!("/{}{end}", remaining.join("/")))
 }
 
 fn decode(path: &str) -> Option<Cow<'_, str>> {

@@ -5,7 +5,7 @@ use crate::http::openapi::{list, param};
 use crate::http::route::Permission::{Filtered, ReadTersely};
 use crate::http::route::Route;
 use crate::http::route::ServedBy::Catalog;
-use crate::http::wire::{HealthEntry, WireChange, WireCheck, WireStanding, WireTrouble};
+use crate::http::wire::{HealthEntry, WireChange, WireCheck, WireInstanceHealth, WireTrouble};
 use crate::http::{changes, health, mesh};
 use lictor_catalog::acl::Resource;
 
@@ -43,7 +43,7 @@ pub(super) const ROUTES: &[Route] = &[
     get("/v1/health/services", Filtered, Catalog, health::services).says(
         "All instances of all services, each with the reason for its status; an addition to Consul's API",
         &[param::READ, param::FILTER, param::PASSING, param::PAST, param::PARTIAL],
-        list::<WireStanding<'_>>(),
+        list::<WireInstanceHealth<'_>>(),
     ),
     get("/v1/health/troubles", Filtered, Catalog, health::troubles).says(
         "What is wrong, one entry for each cause, the worst first; an addition to Consul's API",

@@ -1,7 +1,7 @@
 //! The routes of keys, locks, sessions and transactions.
 
-use super::entries::{change, get};
-use super::responses::{ABSENT, SENSELESS, STALE_SEQUENCER, TRUE, UNDONE};
+use super::entries::{catalog_write, get};
+use super::responses::{INVALID_REQUEST, NOT_FOUND, ROLLED_BACK, STALE_SEQUENCER, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
 use crate::http::route::Permission::Filtered;
@@ -13,16 +13,16 @@ use crate::http::{kv, lock, session, txn};
 pub(super) const KEYS: &[Route] = &[
     get("/v1/kv/{key}", Filtered, Catalog, kv::get)
         .says("A key, or all keys with this prefix", &[param::READ, param::KEYS], &[json::<body::Keys<'_>>(), TEXT])
-        .or(&[ABSENT]),
-    change(Method::Put, "/v1/kv/{key}", Filtered, Body::KvValue, kv::put)
+        .or(&[NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/kv/{key}", Filtered, Body::KvValue, kv::put)
         .says(
             "Writes a key, and acquires or releases its lock; `false` if a condition is not met",
             &[param::KEY_PUT],
             one::<body::Written>(),
         )
         .may_read(BYTES)
-        .or(&[STALE_SEQUENCER, SENSELESS]),
-    change(Method::Delete, "/v1/kv/{key}", Filtered, Body::None, kv::delete)
+        .or(&[STALE_SEQUENCER, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/kv/{key}", Filtered, Body::None, kv::delete)
         .says("Deletes a key, or all keys with this prefix", &[param::KEY_DELETE], TRUE)
         .or(&[STALE_SEQUENCER]),
     get("/v1/lock/sequencer/{key}", Filtered, Catalog, lock::sequencer)
@@ -31,22 +31,22 @@ pub(super) const KEYS: &[Route] = &[
             &[param::READ],
             one::<WireSequencer<'_>>(),
         )
-        .or(&[ABSENT]),
+        .or(&[NOT_FOUND]),
 ];
 
 pub(super) const SESSIONS: &[Route] = &[
-    change(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
+    catalog_write(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
         .says("Creates a session, which can hold locks", &[param::HERE], one::<WireId>())
         .may_read(json::<Option<body::SessionRequest>>())
-        .or(&[SENSELESS]),
-    change(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
         "Ends a session; also succeeds for an unknown one",
         &[param::HERE],
         TRUE,
     ),
-    change(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
+    catalog_write(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
         .says("Renews a session for its TTL", &[param::HERE], list::<WireSession<'_>>())
-        .or(&[ABSENT]),
+        .or(&[NOT_FOUND]),
     get("/v1/session/info/{session}", Filtered, Catalog, session::info).says(
         "A session, in a list that is empty when there is none",
         &[param::READ],
@@ -64,7 +64,8 @@ pub(super) const SESSIONS: &[Route] = &[
     ),
 ];
 
-pub(super) const TRANSACTIONS: &[Route] = &[change(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
-    .says("Applies several operations, all or none", &[param::FRESH, param::FENCE], one::<WireTxn<'_>>())
-    .reads(json::<Vec<body::Operation>>())
-    .or(&[UNDONE])];
+pub(super) const TRANSACTIONS: &[Route] =
+    &[catalog_write(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
+        .says("Applies several operations, all or none", &[param::FRESH, param::FENCE], one::<WireTxn<'_>>())
+        .reads(json::<Vec<body::Operation>>())
+        .or(&[ROLLED_BACK])];

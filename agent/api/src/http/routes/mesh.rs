@@ -1,7 +1,7 @@
 //! The routes of the service mesh: config entries, intentions and the CA.
 
-use super::entries::{change, get};
-use super::responses::{ABSENT, NONE, SENSELESS, TRUE, UNSET};
+use super::entries::{catalog_write, get};
+use super::responses::{BAD_PARAMETER, EMPTY_LIST, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::mesh::intentions;
 use crate::http::openapi::mesh::{
@@ -22,58 +22,58 @@ pub(super) const CONFIG: &[Route] = &[
         &[param::READ, param::CHAIN],
         one::<DiscoveryChain>(),
     ),
-    change(Method::Post, "/v1/discovery-chain/{service}", Read(Resource::Service), Body::Json, mesh::chain)
+    catalog_write(Method::Post, "/v1/discovery-chain/{service}", Read(Resource::Service), Body::Json, mesh::chain)
         .says("The same, with the settings of one upstream", &[param::READ, param::CHAIN], one::<DiscoveryChain>())
         .reads(json::<ChainOverrides>()),
-    change(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
+    catalog_write(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
         .says("Creates or replaces a config entry", &[param::HERE, param::ENTRY_CAS], TRUE)
         .reads(json::<ConfigEntry>())
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
     get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
         .says("One config entry, those of a kind, or all", &[param::READ, param::FILTER], one::<ConfigEntries>())
-        .or(&[ABSENT, SENSELESS]),
-    change(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
+        .or(&[NOT_FOUND, INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
         .says("Deletes a config entry", &[param::HERE, param::ENTRY_CAS], one::<EntryDeletion>())
-        .or(&[ABSENT, SENSELESS]),
+        .or(&[NOT_FOUND, INVALID_REQUEST]),
     get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
         "All intentions, the highest precedence first",
         &[param::READ, param::FILTER],
         list::<Document>(),
     ),
-    change(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
+    catalog_write(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
         .says("Creates an intention with an ID", &[param::HERE], one::<WireId>())
         .reads(json::<Intention>())
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
     get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
         .says("The intention with exactly these names", &[param::READ, param::MAY_CONNECT], one::<Document>())
-        .or(&[ABSENT, UNSET]),
-    change(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
+        .or(&[NOT_FOUND, BAD_PARAMETER]),
+    catalog_write(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
         .says("Creates or replaces an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
         .reads(json::<Intention>())
-        .or(&[SENSELESS]),
-    change(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
         .says("Deletes an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
-        .or(&[UNSET]),
+        .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
         .says(
             "The intentions that apply to services",
             &[param::READ, param::MATCH],
             one::<BTreeMap<String, Vec<Document>>>(),
         )
-        .or(&[UNSET]),
+        .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/check", Filtered, Catalog, intentions::check)
         .says("Whether a service may connect to another", &[param::READ, param::MAY_CONNECT], one::<Allowed>())
-        .or(&[UNSET]),
+        .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/{intention}", Filtered, Catalog, intentions::get_by_id)
         .says("The intention with this ID", &[param::READ], one::<Document>())
-        .or(&[ABSENT]),
-    change(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
+        .or(&[NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
         .says("Replaces the intention with this ID", &[param::HERE], one::<WireId>())
         .reads(json::<Intention>())
-        .or(&[SENSELESS]),
-    change(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
         .says("Deletes the intention with this ID", &[param::HERE], TRUE)
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
     get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(
         "What an agent merges into the proxies of a service",
         &[param::READ, param::UPSTREAMS],
@@ -82,7 +82,7 @@ pub(super) const CONFIG: &[Route] = &[
     get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none).says(
         "The clusters that are peers: none",
         &[param::READ],
-        NONE,
+        EMPTY_LIST,
     ),
 ];
 
@@ -97,7 +97,7 @@ pub(super) const CA: &[Route] = &[
         &[param::READ],
         one::<WireConfiguration>(),
     ),
-    change(
+    catalog_write(
         Method::Put,
         "/v1/connect/ca/configuration",
         Write(Resource::Operator),
@@ -106,8 +106,8 @@ pub(super) const CA: &[Route] = &[
     )
     .says("Replaces the settings of the CA, and its root if they name another one", &[param::HERE], &[])
     .reads(json::<body::CertificateSettings>())
-    .or(&[SENSELESS]),
-    change(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
+    .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
         .says("Signs a certificate of a service, on behalf of an agent", &[], one::<Leaf>())
         .reads(json::<body::SigningRequest>()),
 ];

@@ -1,13 +1,13 @@
 //! The routes for operators: snapshots, status, consensus, gossip keys, replication and the bridge.
 
-use super::entries::{change, change_key, get, put};
-use super::responses::{NOT_REKEYED, OFF, SENSELESS, TRUE};
+use super::entries::{agent_put, catalog_write, get, keyring_write};
+use super::responses::{ACL_DISABLED, INVALID_REQUEST, KEYRING_FAILED, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{ARCHIVE, body, json, list, one, param, shape, words};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
-use crate::http::wire::Told;
+use crate::http::wire::WithQueryMeta;
 use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::Prospect;
@@ -18,7 +18,7 @@ pub(super) const CLUSTER: &[Route] = &[
         &[param::BACKUP],
         &[ARCHIVE],
     ),
-    put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
+    agent_put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
         .says(
             "Replaces the catalog by an archive; for one of Consul, responds with what was skipped",
             &[param::BACKUP],
@@ -46,10 +46,16 @@ pub(super) const CLUSTER: &[Route] = &[
         &[param::ANYONE],
         one::<operator::Configuration<'_>>(),
     ),
-    change(Method::Delete, "/v1/operator/raft/peer", Write(Resource::Operator), Body::None, operator::remove_peer)
-        .says("Removes a server from the cluster", &[param::PEER], &[])
-        .or(&[words(500, "There is no such server, or it cannot be removed.")]),
-    change(
+    catalog_write(
+        Method::Delete,
+        "/v1/operator/raft/peer",
+        Write(Resource::Operator),
+        Body::None,
+        operator::remove_peer,
+    )
+    .says("Removes a server from the cluster", &[param::PEER], &[])
+    .or(&[words(500, "There is no such server, or it cannot be removed.")]),
+    catalog_write(
         Method::Post,
         "/v1/operator/raft/transfer-leader",
         Write(Resource::Operator),
@@ -58,7 +64,7 @@ pub(super) const CLUSTER: &[Route] = &[
     )
     .says("Transfers leadership to another server", &[param::SUCCESSOR], one::<body::Success>())
     .or(&[words(500, "No other server can take it.")]),
-    change(
+    catalog_write(
         Method::Put,
         "/v1/operator/raft/transfer-leader",
         Write(Resource::Operator),
@@ -71,27 +77,27 @@ pub(super) const CLUSTER: &[Route] = &[
         .says(
             "The gossip keys, and how many members have them",
             &[param::KEYRING, param::POOLS],
-            list::<keyring::Ring>(),
+            list::<keyring::Keyring>(),
         )
-        .or(&[NOT_REKEYED]),
-    change_key(Method::Post)
+        .or(&[KEYRING_FAILED]),
+    keyring_write(Method::Post)
         .says("Installs a gossip key on all members", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[NOT_REKEYED]),
-    change_key(Method::Put)
+        .or(&[KEYRING_FAILED]),
+    keyring_write(Method::Put)
         .says("Encrypts gossip with an installed key from now on", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[NOT_REKEYED]),
-    change_key(Method::Delete)
+        .or(&[KEYRING_FAILED]),
+    keyring_write(Method::Delete)
         .says("Removes a gossip key from all members", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[NOT_REKEYED]),
+        .or(&[KEYRING_FAILED]),
     get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration).says(
         "The settings of autopilot",
         &[param::ANYONE],
         one::<autopilot::Configuration<'_>>(),
     ),
-    change(
+    catalog_write(
         Method::Put,
         "/v1/operator/autopilot/configuration",
         Write(Resource::Operator),
@@ -111,7 +117,7 @@ pub(super) const CLUSTER: &[Route] = &[
     get("/v1/operator/usage", Read(Resource::Operator), Catalog, usage::usage).says(
         "The number of nodes, services and instances in the catalog",
         &[param::ANYONE, param::GLOBAL],
-        one::<Told<usage::Report<'_>>>(),
+        one::<WithQueryMeta<usage::Report<'_>>>(),
     ),
 ];
 
@@ -123,7 +129,7 @@ pub(super) const RECOVERY: &[Route] = &[
             one::<Prospect>(),
         )
         .or(&[words(409, "There is nothing to recover, or not here.")]),
-    put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
+    agent_put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
         .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<Prospect>())
         .or(&[words(409, "There is nothing to recover, or not here, or the confirmation does not match.")]),
 ];
@@ -131,20 +137,20 @@ pub(super) const RECOVERY: &[Route] = &[
 pub(super) const REPLICATION: &[Route] = &[
     get("/v1/acl/replication", Open, Catalog, acl::replication)
         .says("The progress of replication from the primary", &[param::HERE], one::<wan::Replication<'_>>())
-        .or(&[OFF]),
+        .or(&[ACL_DISABLED]),
     get("/v1/operator/replication", Read(Resource::Operator), Catalog, wan::replication)
         .says(
             "The same with or without ACLs; an addition to Consul's API",
             &[param::HERE],
             one::<wan::Replication<'_>>(),
         )
-        .or(&[SENSELESS]),
-    change(Method::Put, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::start_replication)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::start_replication)
         .says("Starts replication, which deletes the `Conflicts`; an addition to Consul's API", &[param::HERE], &[])
-        .or(&[SENSELESS]),
-    change(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
         .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[param::HERE], &[])
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
 ];
 
 pub(super) const BRIDGE: &[Route] = &[
@@ -153,17 +159,17 @@ pub(super) const BRIDGE: &[Route] = &[
         &[param::HERE],
         one::<bridge::Status>(),
     ),
-    change(Method::Put, "/v1/operator/bridge", Write(Resource::Acl), Body::Json, bridge::at_leader)
+    catalog_write(Method::Put, "/v1/operator/bridge", Write(Resource::Acl), Body::Json, bridge::at_leader)
         .says("Starts the bridge to Consul, or replaces its connection", &[param::HERE], &[])
         .reads(json::<bridge::Connection>())
-        .or(&[SENSELESS]),
-    change(Method::Delete, "/v1/operator/bridge", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/operator/bridge", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Stops the bridge, which then removes its mirrors", &[param::HERE], &[])
-        .or(&[SENSELESS]),
-    change(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Lets the bridge remove most mirrors once", &[param::HERE], &[])
-        .or(&[SENSELESS]),
-    change(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Begins to import the data that has its home in Consul", &[param::HERE], &[])
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
 ];

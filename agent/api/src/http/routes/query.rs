@@ -1,20 +1,20 @@
 //! The routes of prepared queries.
 
-use super::entries::{change, get};
-use super::responses::{ABSENT, SENSELESS};
+use super::entries::{catalog_write, get};
+use super::responses::{INVALID_REQUEST, NOT_FOUND};
 use crate::call::Method;
 use crate::http::openapi::{body, json, list, one, param};
 use crate::http::prepared;
 use crate::http::route::Permission::Filtered;
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
-use crate::http::wire::{Told, WireExecuted, WireExplained, WireId, WireQuery};
+use crate::http::wire::{WireExecuted, WireExplained, WireId, WireQuery, WithQueryMeta};
 
 pub(super) const ROUTES: &[Route] = &[
-    change(Method::Post, "/v1/query", Filtered, Body::Json, prepared::create)
+    catalog_write(Method::Post, "/v1/query", Filtered, Body::Json, prepared::create)
         .says("Creates a prepared query", &[param::HERE], one::<WireId>())
         .reads(json::<body::QueryDefinition>())
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
     get("/v1/query", Filtered, Catalog, prepared::list).says(
         "All prepared queries",
         &[param::READ],
@@ -22,26 +22,26 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     get("/v1/query/{query}", Filtered, Catalog, prepared::get)
         .says("A prepared query, in a list", &[param::READ], list::<WireQuery<'_>>())
-        .or(&[ABSENT]),
-    change(Method::Put, "/v1/query/{query}", Filtered, Body::Json, prepared::update)
+        .or(&[NOT_FOUND]),
+    catalog_write(Method::Put, "/v1/query/{query}", Filtered, Body::Json, prepared::update)
         .says("Replaces a prepared query", &[param::HERE], &[])
         .reads(json::<body::QueryDefinition>())
-        .or(&[SENSELESS]),
-    change(Method::Delete, "/v1/query/{query}", Filtered, Body::None, prepared::delete)
+        .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/query/{query}", Filtered, Body::None, prepared::delete)
         .says("Deletes a prepared query", &[param::HERE], &[])
-        .or(&[SENSELESS]),
+        .or(&[INVALID_REQUEST]),
     get("/v1/query/{id}/execute", Filtered, Catalog, prepared::execute)
         .says(
             "Executes a prepared query, given by its id or name",
             &[param::FRESH, param::NEAR, param::EXECUTE],
-            one::<Told<WireExecuted<'_>>>(),
+            one::<WithQueryMeta<WireExecuted<'_>>>(),
         )
-        .or(&[ABSENT, SENSELESS]),
+        .or(&[NOT_FOUND, INVALID_REQUEST]),
     get("/v1/query/{id}/explain", Filtered, Catalog, prepared::explain)
         .says(
             "The query that this id or name would execute, with its template filled in",
             &[param::FRESH],
-            one::<Told<WireExplained<'_>>>(),
+            one::<WithQueryMeta<WireExplained<'_>>>(),
         )
-        .or(&[ABSENT, SENSELESS]),
+        .or(&[NOT_FOUND, INVALID_REQUEST]),
 ];

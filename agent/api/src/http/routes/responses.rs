@@ -6,24 +6,24 @@ use crate::http::wire::WireTxn;
 
 /// The answer to most writes.
 pub(super) const TRUE: &[Content] = one::<bool>();
-pub(super) const NONE: &[Content] = list::<()>();
-pub(super) const ABSENT: Other = words(404, "Not found.");
+pub(super) const EMPTY_LIST: &[Content] = list::<()>();
+pub(super) const NOT_FOUND: Other = words(404, "Not found.");
 /// For commands that are invalid, or conflict with the state. Consul answers with 500, and clients expect it.
-pub(super) const SENSELESS: Other =
+pub(super) const INVALID_REQUEST: Other =
     words(500, "The request is invalid, or conflicts with the catalog; the text says why.");
-pub(super) const UNSET: Other = words(500, "A parameter is missing or unknown; the text names it.");
-pub(super) const UNWELL: &[Other] = &[
+pub(super) const BAD_PARAMETER: Other = words(500, "A parameter is missing or unknown; the text names it.");
+pub(super) const SERVICE_UNHEALTHY: &[Other] = &[
     shape::<Fare<'_>>(429, "A check warns."),
     shape::<Fare<'_>>(503, "A check is critical, or the service is in maintenance."),
     shape::<Fare<'_>>(404, "There is no such service."),
 ];
-pub(super) const UNWELL_SEVERAL: &[Other] = &[
+pub(super) const INSTANCES_UNHEALTHY: &[Other] = &[
     shape::<Vec<Fare<'_>>>(429, "A check warns."),
     shape::<Vec<Fare<'_>>>(503, "A check is critical, or a service is in maintenance."),
     shape::<Vec<Fare<'_>>>(404, "There is no such service."),
 ];
-pub(super) const UNRUNNABLE: Other = words(500, "Scripts are disabled, or the definition cannot be stored.");
-pub(super) const TTL: &[Other] = &[ABSENT, words(500, "It is not a TTL check.")];
+pub(super) const REGISTRATION_FAILED: Other = words(500, "Scripts are disabled, or the definition cannot be stored.");
+pub(super) const TTL_ERRORS: &[Other] = &[NOT_FOUND, words(500, "It is not a TTL check.")];
 pub(super) const DRAIN_CONFLICT: Other =
     words(409, "Too few instances would remain, or `for` would end other maintenance.");
 pub(super) const DRAIN_FAILED: Other =
@@ -32,10 +32,10 @@ pub(super) const NOT_A_DRAIN: Other = words(409, "It is in maintenance that no d
 pub(super) const STALE_SEQUENCER: Other =
     words(409, "The lock of the sequencer is no longer held; the text names the holder.");
 
-pub(super) const UNDONE: Other = Other {
+pub(super) const ROLLED_BACK: Other = Other {
     status: 409,
     text: "Nothing was changed: the operations that failed, or a text if the lock of the sequencer is no longer held.",
     answers: &[json::<WireTxn<'_>>(), TEXT],
 };
-pub(super) const NOT_REKEYED: Other = words(500, "Some members did not do it; the text names them.");
-pub(super) const OFF: Other = words(401, "There is no access control.");
+pub(super) const KEYRING_FAILED: Other = words(500, "Some members did not do it; the text names them.");
+pub(super) const ACL_DISABLED: Other = words(401, "There is no access control.");

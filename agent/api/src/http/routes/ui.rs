@@ -1,7 +1,7 @@
 //! The routes below `/v1/internal/ui`.
 
 use super::entries::get;
-use super::responses::{ABSENT, NONE};
+use super::responses::{EMPTY_LIST, NOT_FOUND};
 use crate::http::openapi::mesh::Document;
 use crate::http::openapi::{list, one, param};
 use crate::http::route::Permission::{Filtered, Read};
@@ -20,7 +20,7 @@ pub(super) const ROUTES: &[Route] =
         ),
         get("/v1/internal/ui/node/{node}", Filtered, Catalog, ui::node)
             .says("A node with its services and checks", &[param::READ], one::<WireDump<'_>>())
-            .or(&[ABSENT]),
+            .or(&[NOT_FOUND]),
         get("/v1/internal/ui/services", Filtered, Catalog, ui::services).says(
             "A summary of the instances of each service",
             &[param::READ, param::FILTER],
@@ -46,9 +46,9 @@ pub(super) const ROUTES: &[Route] =
         get("/v1/internal/ui/exported-services", Filtered, Catalog, ui::exported).says(
             "The services that other clusters may see: none",
             &[param::READ],
-            NONE,
+            EMPTY_LIST,
         ),
         get("/v1/internal/ui/metrics-proxy/{name}", Filtered, Agent, ui::metrics_proxy)
             .says("A proxy to a metrics server; none can be configured", &[], &[])
-            .or(&[ABSENT]),
+            .or(&[NOT_FOUND]),
     ];

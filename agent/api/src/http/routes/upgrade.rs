@@ -1,6 +1,6 @@
 //! The routes below `/v1/operator/upgrade`.
 
-use super::entries::{change, get};
+use super::entries::{catalog_write, get};
 use crate::call::Method;
 use crate::http::openapi::{one, param, words};
 use crate::http::operator::upgrade;
@@ -14,12 +14,12 @@ pub(super) const ROUTES: &[Route] = &[
         upgrade(context, call, UpgradeOrder::Status)
     })
     .says("The feature level, and which releases can still run", &[param::ANYONE], one::<UpgradeStatus>()),
-    change(Method::Put, "/v1/operator/upgrade/hold", Write(Operator), Body::None, |context, call, _| {
+    catalog_write(Method::Put, "/v1/operator/upgrade/hold", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Hold)
     })
     .says("Keeps the feature level until the upgrade is finished by hand", &[param::HERE], one::<UpgradeStatus>())
     .or(&[words(500, "A server has not confirmed it.")]),
-    change(Method::Put, "/v1/operator/upgrade/finish", Write(Operator), Body::None, |context, call, _| {
+    catalog_write(Method::Put, "/v1/operator/upgrade/finish", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Finish)
     })
     .says("Raises the feature level now, which ends the way back", &[param::HERE], one::<UpgradeStatus>())

@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 use std::hash::{BuildHasher as _, RandomState};
 
 /// Maximum number of deletions that are remembered for clients that resume; a client that missed more begins anew.
-const GONE_MAX: usize = 1024;
+const DELETIONS_MAX: usize = 1024;
 /// Number of rows that may change at once. If more do, and more than half of all, a snapshot is sent instead.
 const CHANGES_MAX: usize = 128;
 
@@ -26,18 +26,18 @@ pub struct Strange;
 
 /// What a client knows about a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Known {
+enum ClientState {
     /// It has the row with this hash.
-    As(u64),
+    Present(u64),
     /// It knows that the row is gone.
-    Gone,
+    Deleted,
     /// It may have missed the last event about the row.
-    Unsure,
+    Uncertain,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Row {
-    known: Known,
+    known: ClientState,
     /// Number of the event that sent it.
     number: u64,
     /// The hash of the name of its service, if it is one of all instances: a partial answer speaks only of some services.
@@ -49,16 +49,16 @@ struct Row {
 enum Reason {
     Start,
     Unknown,
-    Much,
+    ManyChanges,
     Order,
 }
 
 impl Reason {
-    const fn word(self) -> &'static str {
+    const fn as_str(self) -> &'static str {
         match self {
             Self::Start => "start",
             Self::Unknown => "unknown",
-            Self::Much => "much",
+            Self::ManyChanges => "much",
             Self::Order => "order",
         }
     }
@@ -66,10 +66,10 @@ impl Reason {
 
 /// One watch of the stream, as its client knows it.
 #[derive(Debug)]
-struct Told {
+struct WatchState {
     watch: Watch,
     /// The number of the last snapshot, or the reason why the client needs one.
-    begun: Result<u64, Reason>,
+    snapshot: Result<u64, Reason>,
     rows: BTreeMap<String, Row>,
 }
 
@@ -77,11 +77,11 @@ struct Told {
 #[derive(Debug)]
 pub struct Feed {
     stream: u64,
-    watches: Vec<Told>,
+    watches: Vec<WatchState>,
     /// The number of the last event.
     last: u64,
     /// Deletions: number of the event, watch and key.
-    gone: VecDeque<(u64, usize, String)>,
+    deleted: VecDeque<(u64, usize, String)>,
     /// The number of the last deletion that was forgotten.
     forgotten: u64,
     /// Randomly keyed, so that clients cannot craft colliding rows.
@@ -92,9 +92,9 @@ impl Feed {
     /// A new stream. `stream` must not be guessable.
     pub fn new(stream: u64, subscription: Subscription) -> Self {
         let reason = if subscription.last.is_some() { Reason::Unknown } else { Reason::Start };
-        let told = |watch| Told { watch, begun: Err(reason), rows: BTreeMap::new() };
-        let watches = subscription.watches.into_iter().map(told).collect();
-        Self { stream, watches, last: 0, gone: VecDeque::new(), forgotten: 0, hasher: RandomState::new() }
+        let state = |watch| WatchState { watch, snapshot: Err(reason), rows: BTreeMap::new() };
+        let watches = subscription.watches.into_iter().map(state).collect();
+        Self { stream, watches, last: 0, deleted: VecDeque::new(), forgotten: 0, hasher: RandomState::new() }
     }
 
     pub const fn stream(&self) -> u64 {
@@ -104,12 +104,12 @@ impl Feed {
     /// Estimated memory of the watches in bytes, without their rows.
     #[doc(hidden)]
     pub fn watches_size(&self) -> usize {
-        self.watches.iter().map(|told| size_of::<Told>() + told.watch.read.head_size()).sum()
+        self.watches.iter().map(|state| size_of::<WatchState>() + state.watch.read.head_size()).sum()
     }
 
     /// Number of rows that are remembered.
     pub fn len(&self) -> usize {
-        self.watches.iter().map(|told| told.rows.len()).sum()
+        self.watches.iter().map(|state| state.rows.len()).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -119,17 +119,17 @@ impl Feed {
     /// Resumes after the last event that the client has. Returns `false` if the watches differ, or if too much was
     /// forgotten.
     pub fn resume(&mut self, position: Position, watches: &[Watch]) -> bool {
-        let same = self.watches.iter().map(|told| &told.watch).eq(watches);
+        let same = self.watches.iter().map(|state| &state.watch).eq(watches);
         if !same || position.stream != self.stream || position.number > self.last || position.number < self.forgotten {
             return false;
         }
-        for told in &mut self.watches {
-            if told.begun.is_ok_and(|number| number > position.number) {
-                told.begun = Err(Reason::Start);
-                told.rows.clear();
+        for state in &mut self.watches {
+            if state.snapshot.is_ok_and(|number| number > position.number) {
+                state.snapshot = Err(Reason::Start);
+                state.rows.clear();
             }
-            for row in told.rows.values_mut().filter(|row| row.number > position.number) {
-                row.known = Known::Unsure;
+            for row in state.rows.values_mut().filter(|row| row.number > position.number) {
+                row.known = ClientState::Uncertain;
             }
         }
         true
@@ -140,84 +140,94 @@ impl Feed {
     /// # Errors
     /// [`Strange`]; no event was made.
     pub fn answered(&mut self, watch: usize, reply: &Reply) -> Result<String, Strange> {
-        let Some(told) = self.watches.get_mut(watch) else { return Ok(String::new()) };
+        let Some(state) = self.watches.get_mut(watch) else { return Ok(String::new()) };
         // The answer for a key or prefix that does not exist.
         let body: &[u8] = if reply.status == 404 { b"[]" } else { &reply.body };
-        let rows = rows(told.watch.shape, body).ok_or(Strange)?;
+        let rows = rows(state.watch.shape, body).ok_or(Strange)?;
         let mut out = String::new();
         let hasher = &self.hasher;
-        let print = |row: &RawValue| Known::As(hasher.hash_one(row.get()));
-        let shape = told.watch.shape;
+        let fingerprint = |row: &RawValue| ClientState::Present(hasher.hash_one(row.get()));
+        let shape = state.watch.shape;
         let service = |row: &RawValue| service(shape, row.get()).map(|name| hasher.hash_one(folded(&name)));
-        let sent = |row: &RawValue, number| Row { known: print(row), number, service: service(row) };
-        let only: Option<BTreeSet<_>> = reply.header(PARTIAL).map(|_| rows.values().map(|row| service(row)).collect());
-        if only.is_some() && told.begun.is_err() {
+        let sent = |row: &RawValue, number| Row { known: fingerprint(row), number, service: service(row) };
+        let covered_services: Option<BTreeSet<_>> =
+            reply.header(PARTIAL).map(|_| rows.values().map(|row| service(row)).collect());
+        if covered_services.is_some() && state.snapshot.is_err() {
             return Err(Strange);
         }
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()
-            .filter(|(key, row)| told.rows.get(*key).is_none_or(|known| known.known != print(row)))
+            .filter(|(key, row)| state.rows.get(*key).is_none_or(|known| known.known != fingerprint(row)))
             .collect();
-        let gone: Vec<&String> = told
+        let deleted: Vec<&String> = state
             .rows
             .iter()
-            .filter(|(_, row)| only.as_ref().is_none_or(|only| only.contains(&row.service)))
-            .filter(|(key, row)| row.known != Known::Gone && !rows.contains_key(*key))
+            .filter(|(_, row)| {
+                covered_services.as_ref().is_none_or(|covered_services| covered_services.contains(&row.service))
+            })
+            .filter(|(key, row)| row.known != ClientState::Deleted && !rows.contains_key(*key))
             .map(|(key, _)| key)
             .collect();
-        let different = changed.len() + gone.len();
-        let much = only.is_none() && different > CHANGES_MAX && different * 2 > rows.len() + gone.len();
-        let ordered = told.watch.shape.is_ordered() && different > 0;
-        let reason = told.begun.err().or_else(|| much.then_some(Reason::Much));
+        let different = changed.len() + deleted.len();
+        let has_many_changes =
+            covered_services.is_none() && different > CHANGES_MAX && different * 2 > rows.len() + deleted.len();
+        let ordered = state.watch.shape.is_ordered() && different > 0;
+        let reason = state.snapshot.err().or_else(|| has_many_changes.then_some(Reason::ManyChanges));
         let reason = reason.or_else(|| ordered.then_some(Reason::Order));
         if let Some(reason) = reason {
             self.last += 1;
             let text = String::from_utf8_lossy(body);
-            event(&mut out, (self.stream, self.last), "snapshot", &told.watch.name, |data| {
-                let _ = write!(data, ",\"Reason\":\"{}\",\"Rows\":{}", reason.word(), text.trim_end());
+            write_event(&mut out, (self.stream, self.last), "snapshot", &state.watch.name, |data| {
+                let _ = write!(data, ",\"Reason\":\"{}\",\"Rows\":{}", reason.as_str(), text.trim_end());
             });
-            told.begun = Ok(self.last);
+            state.snapshot = Ok(self.last);
             let number = self.last;
-            told.rows = rows.iter().map(|(key, row)| (key.clone(), sent(row, number))).collect();
-            self.gone.retain(|(_, of, _)| *of != watch);
+            state.rows = rows.iter().map(|(key, row)| (key.clone(), sent(row, number))).collect();
+            self.deleted.retain(|(_, of, _)| *of != watch);
             return Ok(out);
         }
-        let gone: Vec<String> = gone.into_iter().cloned().collect();
-        for key in gone {
+        let deleted: Vec<String> = deleted.into_iter().cloned().collect();
+        for key in deleted {
             self.last += 1;
-            event(&mut out, (self.stream, self.last), "delete", &told.watch.name, |data| {
+            write_event(&mut out, (self.stream, self.last), "delete", &state.watch.name, |data| {
                 let _ = write!(data, ",\"Key\":{}", quoted(&key));
             });
-            told.rows.insert(key.clone(), Row { known: Known::Gone, number: self.last, service: None });
-            self.gone.push_back((self.last, watch, key));
+            state.rows.insert(key.clone(), Row { known: ClientState::Deleted, number: self.last, service: None });
+            self.deleted.push_back((self.last, watch, key));
         }
         for (key, row) in changed {
             self.last += 1;
-            event(&mut out, (self.stream, self.last), "set", &told.watch.name, |data| {
+            write_event(&mut out, (self.stream, self.last), "set", &state.watch.name, |data| {
                 let _ = write!(data, ",\"Key\":{},\"Row\":{}", quoted(key), row.get());
             });
-            told.rows.insert(key.clone(), sent(row, self.last));
+            state.rows.insert(key.clone(), sent(row, self.last));
         }
-        self.forget();
+        self.trim_deletions();
         Ok(out)
     }
 
     /// Forgets the oldest deletions.
-    fn forget(&mut self) {
-        while self.gone.len() > GONE_MAX {
-            let Some((number, watch, key)) = self.gone.pop_front() else { return };
+    fn trim_deletions(&mut self) {
+        while self.deleted.len() > DELETIONS_MAX {
+            let Some((number, watch, key)) = self.deleted.pop_front() else { return };
             self.forgotten = number;
-            let Some(told) = self.watches.get_mut(watch) else { continue };
+            let Some(state) = self.watches.get_mut(watch) else { continue };
             // The row may have returned since.
-            if told.rows.get(&key).is_some_and(|row| row.number == number) {
-                told.rows.remove(&key);
+            if state.rows.get(&key).is_some_and(|row| row.number == number) {
+                state.rows.remove(&key);
             }
         }
     }
 }
 
 /// Writes one event. Each line of indented JSON becomes a line of the data.
-fn event(out: &mut String, (stream, number): (u64, u64), kind: &str, watch: &str, rest: impl FnOnce(&mut String)) {
+fn write_event(
+    out: &mut String,
+    (stream, number): (u64, u64),
+    kind: &str,
+    watch: &str,
+    rest: impl FnOnce(&mut String),
+) {
     let mut data = format!("{{\"Watch\":{}", quoted(watch));
     rest(&mut data);
     data.push('}');
@@ -262,16 +272,16 @@ fn key(shape: Shape, row: &str) -> Option<String> {
     #[serde(rename_all = "PascalCase")]
     struct Health<'a> {
         #[serde(borrow)]
-        node: Names<'a>,
+        node: KeyFields<'a>,
         #[serde(borrow)]
-        service: Names<'a>,
+        service: KeyFields<'a>,
     }
     let on_node = |node: &str, id: &str| format!("{}/{id}", node.replace('%', "%25").replace('/', "%2F"));
     if shape == Shape::Health {
         let Health { node, service } = serde_json::from_str(row).ok()?;
         return Some(on_node(&node.node?, &service.id?));
     }
-    let Names { node, id, check_id, key, name } = serde_json::from_str(row).ok()?;
+    let KeyFields { node, id, check_id, key, name } = serde_json::from_str(row).ok()?;
     match shape {
         Shape::Keys => key.map(Cow::into_owned),
         Shape::Checks => Some(on_node(&node?, &check_id?)),
@@ -285,7 +295,7 @@ fn key(shape: Shape, row: &str) -> Option<String> {
 /// The fields by which rows are told apart; no kind of row has all of them.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Names<'a> {
+struct KeyFields<'a> {
     #[serde(borrow, default)]
     node: Option<Cow<'a, str>>,
     #[serde(borrow, default, rename = "ID")]

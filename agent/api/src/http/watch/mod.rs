@@ -98,11 +98,11 @@ const OPTIONS: &[&str] = &[
 /// Validates every watch with the handler of its endpoint, and opens the stream.
 pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let mut options = Params::default();
-    let mut named = Vec::new();
+    let mut requested = Vec::new();
     for (name, value) in call.params.iter() {
         match name {
-            "service" | "kv" | "key" | "checks" => named.push((name, value)),
-            name if LISTS.contains(&name) => named.push((name, value)),
+            "service" | "kv" | "key" | "checks" => requested.push((name, value)),
+            name if LISTS.contains(&name) => requested.push((name, value)),
             Params::FORWARDED_FOR => options.push(name, value),
             // A namespace or partition other than the default was already refused.
             header if Params::HEADERS.contains(&header) => {}
@@ -113,28 +113,28 @@ pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
                     "A stream takes no ?index and no ?wait: it begins with what is there and goes on",
                 ));
             }
-            other => return Err(Reply::text(400, unknown(other))),
+            other => return Err(Reply::text(400, unknown_parameter(other))),
         }
     }
-    if named.is_empty() {
+    if requested.is_empty() {
         return Err(Reply::text(400, "Nothing to watch: name something, as in /v1/watch?service=web&kv=app/"));
     }
-    if named.len() > WATCHES_MAX {
+    if requested.len() > WATCHES_MAX {
         return Err(Reply::text(
             400,
-            format!("{} watches are too many for one stream: at most {WATCHES_MAX}", named.len()),
+            format!("{} watches are too many for one stream: at most {WATCHES_MAX}", requested.len()),
         ));
     }
     let common = Call { method: Method::Get, params: options, body: bytes::Bytes::new(), gzip: false, ..call.clone() };
-    let fitting = OPTIONS_MAX / common.head_size().max(1);
-    if named.len() > fitting {
+    let max_watches = OPTIONS_MAX / common.head_size().max(1);
+    if requested.len() > max_watches {
         let text =
-            format!("With options this long a stream takes {fitting} watches: shorten them, or use more streams");
+            format!("With options this long a stream takes {max_watches} watches: shorten them, or use more streams");
         return Err(Reply::text(400, text));
     }
     let mut seen = BTreeSet::new();
-    let mut watches = Vec::with_capacity(named.len());
-    for (kind, value) in named {
+    let mut watches = Vec::with_capacity(requested.len());
+    for (kind, value) in requested {
         if !seen.insert((kind, value)) {
             return Err(Reply::text(400, format!("{kind}={value} is named twice")));
         }
@@ -145,7 +145,7 @@ pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     Ok(Plan::Stream(Source::Watch(Box::new(Subscription { watches, last }))))
 }
 
-fn unknown(name: &str) -> String {
+fn unknown_parameter(name: &str) -> String {
     format!(
         "Unknown parameter {name:?}: a stream watches service=NAME, kv=PREFIX, key=KEY, checks=STATE, {}, with the options {}",
         LISTS.join(", "),
@@ -166,11 +166,11 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str) -> Resul
         "state" => ("/v1/status/servers", Shape::State),
         _ => ("/v1/catalog/services", Shape::Names),
     };
-    let listed = LISTS.contains(&kind);
-    if listed && !value.is_empty() {
+    let is_list = LISTS.contains(&kind);
+    if is_list && !value.is_empty() {
         return Err(Reply::text(400, format!("{kind} takes no value; to watch one service, say service={value}")));
     }
-    let name = if listed { kind.to_owned() } else { format!("{kind}={value}") };
+    let name = if is_list { kind.to_owned() } else { format!("{kind}={value}") };
     let mut params = common.params.clone();
     match kind {
         "kv" => params.push("recurse", ""),

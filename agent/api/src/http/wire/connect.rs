@@ -186,7 +186,7 @@ impl WireRoot {
 pub(in crate::http) struct WireConfiguration {
     provider: &'static str,
     /// As it was written, without a private key.
-    #[schemars(with = "Lives")]
+    #[schemars(with = "Lifetimes")]
     config: Value,
     state: Option<BTreeMap<String, String>>,
     force_without_cross_signing: bool,
@@ -196,7 +196,7 @@ pub(in crate::http) struct WireConfiguration {
 
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "CertificateLives")]
-struct Lives {
+struct Lifetimes {
     #[serde(rename = "IntermediateCertTTL")]
     #[schemars(skip_serializing_if = "String::is_empty")]
     intermediate: String,
@@ -212,13 +212,16 @@ impl WireConfiguration {
     fn of(authority: Option<&Authority>, rotation: Option<&Rotation>) -> Self {
         let Signing { leaf_life, intermediate_life, root_life, state } =
             authority.map_or_else(Signing::default, |authority| authority.signing.clone());
-        let lives =
-            json!(Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) });
+        let lifetimes = json!(Lifetimes {
+            intermediate: format_lifetime(intermediate_life),
+            leaf: format_lifetime(leaf_life),
+            root: format_lifetime(root_life)
+        });
         let written = rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok());
-        let mut config: Value = written.unwrap_or_else(|| lives.clone());
+        let mut config: Value = written.unwrap_or_else(|| lifetimes.clone());
         // Durations are always shown as text.
         for (key, value) in config.as_object_mut().into_iter().flatten().filter(|(_, value)| !value.is_string()) {
-            lives.get(key).into_iter().for_each(|text| value.clone_from(text));
+            lifetimes.get(key).into_iter().for_each(|text| value.clone_from(text));
         }
         let provider = config.as_object_mut().and_then(|config| config.remove(PROVIDER_KEY));
         Self {
@@ -233,7 +236,7 @@ impl WireConfiguration {
 }
 
 /// Whole hours are written as in Consul's defaults: `72h`, not `72h0m0s`.
-fn life(span: Duration) -> String {
+fn format_lifetime(span: Duration) -> String {
     match (span.as_secs(), span.subsec_nanos()) {
         (seconds, 0) if seconds.is_multiple_of(3600) => format!("{}h", seconds / 3600),
         _ => format_duration(span),

@@ -85,21 +85,21 @@ pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
     // By name, because all rows of a metric must follow its TYPE line.
     let mut metrics: BTreeMap<String, (&str, Vec<String>)> = BTreeMap::new();
     let mut add = |name: Option<String>, kind: &'static str, lines: &dyn Fn(&str) -> Vec<String>| {
-        if let Some(name) = name.map(|name| plain(&name)) {
+        if let Some(name) = name.map(|name| sanitize(&name)) {
             let lines = lines(&name);
             metrics.entry(name).or_insert((kind, Vec::new())).1.extend(lines);
         }
     };
     for row in &report.gauges {
-        let labels = braces(row);
+        let labels = format_labels(row);
         add(telemetry.gauge(row.name), "gauge", &|name| vec![format!("{name}{labels} {}", row.value)]);
     }
     for row in &report.counters {
-        let labels = braces(row);
+        let labels = format_labels(row);
         add(telemetry.event(row.name), "counter", &|name| vec![format!("{name}{labels} {}", row.value.sum)]);
     }
     for row in &report.samples {
-        let labels = braces(row);
+        let labels = format_labels(row);
         add(telemetry.event(row.name), "summary", &|name| {
             let Sample { count, sum, .. } = row.value;
             vec![format!("{name}_sum{labels} {sum}"), format!("{name}_count{labels} {count}")]
@@ -145,11 +145,11 @@ pub fn dump(report: &Report, telemetry: &Telemetry) -> String {
 }
 
 /// A name that is valid in Prometheus: like go-metrics, it replaces other characters by `_`.
-fn plain(name: &str) -> String {
+fn sanitize(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() || c == '_' || c == ':' { c } else { '_' }).collect()
 }
 
-fn braces<T>(row: &Row<T>) -> String {
+fn format_labels<T>(row: &Row<T>) -> String {
     if row.labels.is_empty() {
         return String::new();
     }

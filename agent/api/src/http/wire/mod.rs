@@ -22,7 +22,6 @@ macro_rules! shown_as {
     };
 }
 
-mod about;
 mod acl;
 mod agent;
 pub(crate) mod buckets;
@@ -40,6 +39,7 @@ mod mesh;
 mod metrics;
 mod node;
 mod prepared;
+mod query_meta;
 mod rows;
 mod service;
 mod session;
@@ -49,7 +49,6 @@ mod txn;
 mod ui;
 pub(crate) mod votes;
 
-pub(super) use about::{About, Told};
 pub use acl::acl_row;
 pub(super) use acl::{
     UNKNOWN_TOKEN, WireBinding, WireExpanded, WireMethod, WirePolicy, WirePolicyListed, WireRole, WireTemplate,
@@ -73,13 +72,14 @@ pub use metrics::{Metrics, dump, prometheus};
 pub(super) use node::WireNode;
 pub(crate) use prepared::failed_over;
 pub(super) use prepared::{WireExecuted, WireExplained, WireQuery};
+pub(super) use query_meta::{QueryMeta, WithQueryMeta};
 pub use rows::encode;
 pub(super) use rows::{HealthEntry, NodeList, NodeMap};
 pub(super) use service::CatalogService;
 pub(super) use service::WireService;
 pub use session::{WireId, WireSession};
 pub(super) use state::server_state;
-pub(super) use state::{WireChange, WireStanding};
+pub(super) use state::{WireChange, WireInstanceHealth};
 pub use trouble::WireTrouble;
 pub(super) use txn::WireTxn;
 pub use txn::{transaction, transaction_failed};

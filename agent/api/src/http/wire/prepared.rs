@@ -81,11 +81,11 @@ struct WireDns<'a> {
 }
 
 /// Empty lists are `null`, not `[]`, because clients compare what they read with what they wrote.
-fn some<T>(list: &[T]) -> Option<&[T]> {
+fn non_empty<T>(list: &[T]) -> Option<&[T]> {
     (!list.is_empty()).then_some(list)
 }
 
-fn some_map(map: &BTreeMap<String, String>) -> Option<&BTreeMap<String, String>> {
+fn non_empty_map(map: &BTreeMap<String, String>) -> Option<&BTreeMap<String, String>> {
     (!map.is_empty()).then_some(map)
 }
 
@@ -131,17 +131,17 @@ impl<'a> From<&'a ServiceQuery> for WireServiceQuery<'a> {
         } = query;
         let Failover { nearest, datacenters, targets } = failover;
         let target = |FailoverTarget { peer, datacenter }: &'a _| WireTarget { peer, datacenter };
-        let targets = some(targets).map(|targets| targets.iter().map(target).collect());
+        let targets = non_empty(targets).map(|targets| targets.iter().map(target).collect());
         Self {
             service,
             sameness_group: "",
-            failover: WireFailover { nearest_n: *nearest, datacenters: some(datacenters), targets },
+            failover: WireFailover { nearest_n: *nearest, datacenters: non_empty(datacenters), targets },
             only_passing: *only_passing,
-            ignore_checks: some(ignore_checks),
+            ignore_checks: non_empty(ignore_checks),
             near,
-            tags: some(tags),
-            node_meta: some_map(node_meta),
-            service_meta: some_map(service_meta),
+            tags: non_empty(tags),
+            node_meta: non_empty_map(node_meta),
+            service_meta: non_empty_map(service_meta),
             connect: *connect,
             peer: "",
         }

@@ -11,27 +11,27 @@ use serde::Serialize;
 use std::sync::Arc;
 
 /// Maximum number of bytes of an output that are shown in a list of all instances.
-const BRIEF_MAX: usize = 200;
+const OUTPUT_MAX: usize = 200;
 
 /// Rough size in bytes of a row.
-const ROW: usize = 512;
+const ROW_SIZE: usize = 512;
 
 pub(super) fn standings(Standings { rows, partial }: &Standings, encoding: &Encoding) -> Encoded {
     let with_history = encoding.form == Form::History;
-    let shown = Each(rows.iter().map(|standing| WireStanding::of(standing, with_history)));
-    let body = go::to_vec(&shown, encoding.pretty, rows.len() * ROW + 2);
+    let shown = Each(rows.iter().map(|standing| WireInstanceHealth::of(standing, with_history)));
+    let body = go::to_vec(&shown, encoding.pretty, rows.len() * ROW_SIZE + 2);
     Encoded { headers: if *partial { &[(PARTIAL, "true")] } else { &[] }, ..Encoded::json(body) }
 }
 
 pub(super) fn journal(rows: &[Arc<JournalEntry>], pretty: bool) -> Vec<u8> {
-    go::to_vec(&Each(rows.iter().map(|entry| WireChange::from(&**entry))), pretty, rows.len() * ROW + 2)
+    go::to_vec(&Each(rows.iter().map(|entry| WireChange::from(&**entry))), pretty, rows.len() * ROW_SIZE + 2)
 }
 
 /// An instance with the reason for its status.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "InstanceHealth")]
 #[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct WireStanding<'a> {
+pub(in crate::http) struct WireInstanceHealth<'a> {
     node: &'a str,
     service: &'a str,
     #[serde(rename = "ID")]
@@ -48,7 +48,7 @@ pub(in crate::http) struct WireStanding<'a> {
     since: String,
     /// The check that is worst, unless all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
-    check: Option<Reason<'a>>,
+    check: Option<FailingCheck<'a>>,
     /// The last changes of status of the check that decides, the oldest first; left out if there is only that of `Since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<Vec<Moment>>,
@@ -57,7 +57,7 @@ pub(in crate::http) struct WireStanding<'a> {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "FailingCheck")]
 #[serde(rename_all = "PascalCase")]
-struct Reason<'a> {
+struct FailingCheck<'a> {
     #[serde(rename = "CheckID")]
     id: &'a str,
     name: &'a str,
@@ -86,20 +86,20 @@ pub(super) fn address<'a>(service: &'a Service, node: &'a str) -> &'a str {
     if service.address.is_empty() { node } else { &service.address }
 }
 
-pub(super) fn cut(text: &str, max: usize) -> &str {
+pub(super) fn truncate(text: &str, max: usize) -> &str {
     &text[..text.floor_char_boundary(max)]
 }
 
-impl<'a> WireStanding<'a> {
+impl<'a> WireInstanceHealth<'a> {
     fn of(standing: &'a Standing, with_history: bool) -> Self {
         let Standing { instance, check, history } = standing;
         let service = &*instance.service;
         let status = instance.status();
-        let reason = |check: &'a Check| Reason {
+        let reason = |check: &'a Check| FailingCheck {
             id: &check.id,
             name: &check.name,
             service_id: &check.service_id,
-            output: cut(&check.output, BRIEF_MAX),
+            output: truncate(&check.output, OUTPUT_MAX),
         };
         Self {
             node: &instance.node.name,
@@ -151,7 +151,7 @@ pub(in crate::http) struct WireChange<'a> {
 
 impl<'a> From<&'a JournalEntry> for WireChange<'a> {
     fn from(JournalEntry { index, unix_ms, event }: &'a JournalEntry) -> Self {
-        let bare = |to| Self {
+        let base = |to| Self {
             index: index.0,
             time: rfc3339(*unix_ms),
             kind: event.kind().as_str(),
@@ -165,13 +165,13 @@ impl<'a> From<&'a JournalEntry> for WireChange<'a> {
             output: "",
         };
         match event {
-            Event::Node { node, turn } => Self { node, ..bare(word(*turn)) },
-            Event::Service { node, id, service, turn } => Self { node, id, service, ..bare(word(*turn)) },
+            Event::Node { node, turn } => Self { node, ..base(change_word(*turn)) },
+            Event::Service { node, id, service, turn } => Self { node, id, service, ..base(change_word(*turn)) },
             Event::Check { node, id, name, service, from, to, output } => {
-                Self { node, id, name, service, from: from.as_str(), output, ..bare(to.as_str()) }
+                Self { node, id, name, service, from: from.as_str(), output, ..base(to.as_str()) }
             }
-            Event::Key { key, turn } => Self { key, ..bare(word(*turn)) },
-            Event::Server { node, state } => Self { node, ..bare(server_state(*state).0) },
+            Event::Key { key, turn } => Self { key, ..base(change_word(*turn)) },
+            Event::Server { node, state } => Self { node, ..base(server_state(*state).0) },
         }
     }
 }
@@ -186,7 +186,7 @@ pub(in crate::http) const fn server_state(state: ServerState) -> (&'static str, 
     }
 }
 
-const fn word(turn: Turn) -> &'static str {
+const fn change_word(turn: Turn) -> &'static str {
     match turn {
         Turn::Came => "created",
         Turn::Changed => "changed",

@@ -1,7 +1,7 @@
 //! The entries of `/v1/health/troubles`.
 
 use super::date::rfc3339;
-use super::state::{address, cut};
+use super::state::{address, truncate};
 use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status};
 use lictor_catalog::query::{Asker, Cause, Trouble};
 use schemars::JsonSchema;
@@ -108,7 +108,7 @@ impl WireTrouble {
     }
 
     fn of_check(kind: &str, check: &Check) -> Self {
-        let output = cut(&check.output, OUTPUT_MAX).to_owned();
+        let output = truncate(&check.output, OUTPUT_MAX).to_owned();
         Self { kind: kind.to_owned(), check: check.name.clone(), output, ..Self::default() }
     }
 
@@ -145,7 +145,7 @@ impl WireTrouble {
                     kind: Self::SERVICE.to_owned(),
                     service: service.to_string(),
                     check: "Maintenance".to_owned(),
-                    output: cut(&reasons.join("; "), OUTPUT_MAX).to_owned(),
+                    output: truncate(&reasons.join("; "), OUTPUT_MAX).to_owned(),
                     instances: instances(affected),
                     of: *of,
                     condition: Self::MAINTENANCE.to_owned(),

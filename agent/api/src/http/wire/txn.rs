@@ -42,7 +42,7 @@ impl<'a> WireRow<'a> {
         match row {
             TxnRow::Key(row) => Self::Kv(row.entry().into()),
             TxnRow::KeyOnly(row) => Self::Kv(KvEntry { value: &[], ..row.entry() }.into()),
-            TxnRow::EmptyKey(key) => Self::Kv(nothing(key).into()),
+            TxnRow::EmptyKey(key) => Self::Kv(empty_entry(key).into()),
             TxnRow::Node(node) => Self::Node(WireNode::of(node, datacenter).bare()),
             TxnRow::Service(service) => Self::Service(WireService::of(service).bare()),
             TxnRow::Check(check) => Self::Check(WireCheck::from(&**check).bare()),
@@ -51,7 +51,7 @@ impl<'a> WireRow<'a> {
 }
 
 /// The row for a key that does not exist.
-const fn nothing(key: &str) -> KvEntry<'_> {
+const fn empty_entry(key: &str) -> KvEntry<'_> {
     KvEntry { key, value: &[], flags: 0, session: None, lock_index: 0, create_index: Index(0), modify_index: Index(0) }
 }
 

@@ -1,6 +1,6 @@
 //! The data of Consul's web page: nodes with their services and checks, and summaries.
 
-mod sums;
+mod aggregates;
 
 use super::node::{NodeId, OrNull};
 use super::rows::{CheckList, HealthEntry, service_list};
@@ -8,14 +8,14 @@ use super::service::WireService;
 use super::{Each, Encoded, go};
 use crate::call::filter::Filter;
 use crate::call::{Encoding, Form};
+use aggregates::Aggregates;
+pub(in crate::http) use aggregates::{Listed, Topology};
 use lictor_catalog::model::{Check, Node, Service, Status};
 use lictor_catalog::query::{Instance, NodeDump, Summary};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use sums::Sums;
-pub(in crate::http) use sums::{Listed, Topology};
 
 /// Rough size in bytes of a node with its services and checks, and of the summary of a service.
 const NODE: usize = 2048;
@@ -37,13 +37,13 @@ pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding) -> Encoded {
 /// The connections of the subject, or the summaries of services: of those behind the subject, if there is one.
 pub(super) fn summary(summary: &Summary, subject: Option<&str>, encoding: &Encoding, datacenter: &str) -> Encoded {
     let instances = instances(&summary.nodes, encoding.filter.as_deref(), datacenter);
-    let mut sums = Sums::of(&instances, datacenter);
-    sums.link(&summary.links);
+    let mut aggregates = Aggregates::of(&instances, datacenter);
+    aggregates.link(&summary.links);
     Encoded::json(if let Form::Topology { service, gateway } = &encoding.form {
-        sums.ask(summary.nodes.iter().flat_map(|dump| &dump.asks));
-        go::to_vec(&sums.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY)
+        aggregates.add_lookups(summary.nodes.iter().flat_map(|dump| &dump.asks));
+        go::to_vec(&aggregates.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY)
     } else {
-        let listed = sums.listed(subject);
+        let listed = aggregates.listed(subject);
         go::to_vec(&listed, encoding.pretty, listed.len() * SUMMARY + 2)
     })
 }
@@ -54,8 +54,9 @@ pub(super) fn node(found: Option<&NodeDump>, pretty: bool) -> Encoded {
 }
 
 fn instances(nodes: &[NodeDump], filter: Option<&Filter>, datacenter: &str) -> Vec<Instance> {
-    let kept = |instance: &Instance| filter.is_none_or(|filter| filter.keeps(&HealthEntry::of(instance, datacenter)));
-    nodes.iter().flat_map(NodeDump::instances).filter(kept).collect()
+    let matches_filter =
+        |instance: &Instance| filter.is_none_or(|filter| filter.keeps(&HealthEntry::of(instance, datacenter)));
+    nodes.iter().flat_map(NodeDump::instances).filter(matches_filter).collect()
 }
 
 /// A node with its services and checks.

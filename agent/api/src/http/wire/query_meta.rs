@@ -6,8 +6,9 @@ use serde::Serialize;
 
 /// Consul's `QueryMeta`.
 #[derive(Default, JsonSchema, Serialize)]
+#[schemars(rename = "About")]
 #[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct About {
+pub(in crate::http) struct QueryMeta {
     pub(in crate::http) index: u64,
     /// Nanoseconds.
     pub(in crate::http) last_contact: u64,
@@ -19,7 +20,7 @@ pub(in crate::http) struct About {
     pub(in crate::http) results_filtered: bool,
 }
 
-impl About {
+impl QueryMeta {
     /// Adds this metadata to a JSON object that is already encoded.
     pub(in crate::http) fn added_to(&self, object: &[u8], pretty: bool) -> Vec<u8> {
         let end: &[u8] = if pretty { b"\n}\n" } else { b"}" };
@@ -31,11 +32,11 @@ impl About {
 /// An answer with its metadata.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "{T}")]
-pub(in crate::http) struct Told<T> {
+pub(in crate::http) struct WithQueryMeta<T> {
     #[serde(flatten)]
     pub(in crate::http) answer: T,
     #[serde(flatten)]
-    pub(in crate::http) about: About,
+    pub(in crate::http) about: QueryMeta,
 }
 
 #[cfg(test)]
@@ -44,7 +45,7 @@ mod tests {
 
     #[test]
     fn it_follows_the_last_field() {
-        let about = About {
+        let about = QueryMeta {
             index: 7,
             last_contact: 0,
             known_leader: true,
@@ -55,7 +56,7 @@ mod tests {
         };
         let answer = serde_json::json!({"Nodes": []});
         for pretty in [false, true] {
-            let whole = shown(&Told { answer: &answer, about: About { ..about } }, pretty);
+            let whole = shown(&WithQueryMeta { answer: &answer, about: QueryMeta { ..about } }, pretty);
             assert_eq!(about.added_to(&shown(&answer, pretty), pretty), whole);
         }
     }

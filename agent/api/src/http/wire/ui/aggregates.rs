@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How it is known that a service is a client of another: its proxy was registered so, or it asks for it.
-const REGISTERED: &str = "proxy-registration";
-const ASKED: &str = "asked-for";
+const SOURCE_REGISTRATION: &str = "proxy-registration";
+const SOURCE_OBSERVED: &str = "asked-for";
 
 /// Services by folded name. A service that only has a proxy is included, without instances.
-pub(super) struct Sums<'a>(BTreeMap<String, Sum<'a>>);
+pub(super) struct Aggregates<'a>(BTreeMap<String, Aggregate<'a>>);
 
 #[derive(Default)]
-struct Sum<'a> {
+struct Aggregate<'a> {
     name: String,
     kind: ServiceKind,
     datacenter: &'a str,
@@ -38,57 +38,60 @@ struct Sum<'a> {
     asks: BTreeSet<&'a str>,
 }
 
-impl<'a> Sums<'a> {
+impl<'a> Aggregates<'a> {
     pub(super) fn of(instances: &'a [Instance], datacenter: &'a str) -> Self {
-        let mut sums: BTreeMap<String, Sum<'a>> = BTreeMap::new();
+        let mut aggregates: BTreeMap<String, Aggregate<'a>> = BTreeMap::new();
         for Instance { node, service, checks } in instances {
-            let checked = checks.iter().map(|check| ((&*node.name, &*check.id), check.status));
-            let sum = sums.entry(folded(&service.name).into_owned()).or_default();
-            sum.name = service.name.to_string();
-            sum.kind = service.kind;
-            sum.datacenter = datacenter;
-            sum.instances += 1;
-            sum.native |= service.connect.native;
-            sum.tags.extend(service.tags.iter().map(String::as_str));
-            sum.nodes.insert(&node.name);
-            sum.sources.extend(service.meta.get("external-source").map(String::as_str).filter(|name| !name.is_empty()));
-            sum.checks.extend(checked.clone());
+            let statuses = checks.iter().map(|check| ((&*node.name, &*check.id), check.status));
+            let aggregate = aggregates.entry(folded(&service.name).into_owned()).or_default();
+            aggregate.name = service.name.to_string();
+            aggregate.kind = service.kind;
+            aggregate.datacenter = datacenter;
+            aggregate.instances += 1;
+            aggregate.native |= service.connect.native;
+            aggregate.tags.extend(service.tags.iter().map(String::as_str));
+            aggregate.nodes.insert(&node.name);
+            aggregate
+                .sources
+                .extend(service.meta.get("external-source").map(String::as_str).filter(|name| !name.is_empty()));
+            aggregate.checks.extend(statuses.clone());
             let proxy = Some(service).filter(|service| service.kind == ServiceKind::ConnectProxy);
             let proxy = proxy.and_then(|service| Proxy::of(service));
             let Some(proxy) = proxy.filter(|proxy| !proxy.destination_service_name.is_empty()) else { continue };
-            let before = named(&mut sums, &proxy.destination_service_name);
-            before.checks.extend(checked);
-            before.proxied = Some(proxy.mode == "transparent" && before.proxied != Some(false));
-            before.upstreams.extend(proxy.upstream_services().map(|name| folded(name).into_owned()));
+            let destination = entry_for(&mut aggregates, &proxy.destination_service_name);
+            destination.checks.extend(statuses);
+            destination.proxied = Some(proxy.mode == "transparent" && destination.proxied != Some(false));
+            destination.upstreams.extend(proxy.upstream_services().map(|name| folded(name).into_owned()));
         }
-        Self(sums)
+        Self(aggregates)
     }
 
     /// Adds which services are behind which gateways.
     pub(super) fn link(&mut self, links: &[GatewayService]) {
         for GatewayService { gateway, service, gateway_kind, .. } in links {
             let gateway = folded(&gateway.name).into_owned();
-            if let Some(sum) = self.0.get_mut(&gateway).filter(|_| gateway_kind == Kind::IngressGateway.as_str()) {
-                sum.upstreams.insert(folded(&service.name).into_owned());
+            if let Some(aggregate) = self.0.get_mut(&gateway).filter(|_| gateway_kind == Kind::IngressGateway.as_str())
+            {
+                aggregate.upstreams.insert(folded(&service.name).into_owned());
             }
-            named(&mut self.0, &service.name).gateways.insert(gateway);
+            entry_for(&mut self.0, &service.name).gateways.insert(gateway);
         }
     }
 
     /// Adds which services ask for which.
-    pub(super) fn ask(&mut self, pairs: impl Iterator<Item = &'a (ServiceName, Arc<str>)>) {
+    pub(super) fn add_lookups(&mut self, pairs: impl Iterator<Item = &'a (ServiceName, Arc<str>)>) {
         for (asker, asked) in pairs {
-            if let Some(sum) = self.0.get_mut(&*folded(asker)) {
-                sum.asks.insert(asked);
+            if let Some(aggregate) = self.0.get_mut(&*folded(asker)) {
+                aggregate.asks.insert(asked);
             }
         }
     }
 
     /// The services behind a gateway, or else all that have an instance or a proxy.
     pub(super) fn listed(&self, gateway: Option<&str>) -> Vec<impl Serialize> {
-        let is_wanted = |sum: &&Sum<'_>| match gateway {
-            Some(name) => sum.gateways.contains(&*folded(name)),
-            None => sum.instances > 0 || sum.proxied.is_some(),
+        let is_wanted = |aggregate: &&Aggregate<'_>| match gateway {
+            Some(name) => aggregate.gateways.contains(&*folded(name)),
+            None => aggregate.instances > 0 || aggregate.proxied.is_some(),
         };
         let mut all: Vec<_> = self.0.values().filter(is_wanted).map(Listed::of).collect();
         all.sort_by(|a, b| a.summary.name.cmp(b.summary.name));
@@ -100,17 +103,20 @@ impl<'a> Sums<'a> {
     pub(super) fn topology<'s>(&'s self, service: &str, gateway: bool, mesh: &'s query::Summary) -> Topology<'s> {
         let key = &*folded(service);
         let own = self.0.get(key);
-        let is_client = |sum: &Sum<'_>, of: &str| match sum.upstreams.contains(of) {
-            true => Some(REGISTERED),
-            false => sum.asks.contains(of).then_some(ASKED),
+        let dependency_source = |aggregate: &Aggregate<'_>, of: &str| match aggregate.upstreams.contains(of) {
+            true => Some(SOURCE_REGISTRATION),
+            false => aggregate.asks.contains(of).then_some(SOURCE_OBSERVED),
         };
-        let upstreams = self.0.iter().filter_map(|(name, sum)| {
-            Neighbour::of(sum, is_client(own?, name)?, Intention::between(service, &sum.name, mesh))
+        let upstreams = self.0.iter().filter_map(|(name, aggregate)| {
+            Neighbour::of(aggregate, dependency_source(own?, name)?, Intention::between(service, &aggregate.name, mesh))
         });
-        let downstreams = self
-            .0
-            .values()
-            .filter_map(|sum| Neighbour::of(sum, is_client(sum, key)?, Intention::between(&sum.name, service, mesh)));
+        let downstreams = self.0.values().filter_map(|aggregate| {
+            Neighbour::of(
+                aggregate,
+                dependency_source(aggregate, key)?,
+                Intention::between(&aggregate.name, service, mesh),
+            )
+        });
         Topology {
             protocol: if gateway { "" } else { &mesh.protocol },
             transparent_proxy: own.and_then(|own| own.proxied).unwrap_or(false),
@@ -121,8 +127,10 @@ impl<'a> Sums<'a> {
     }
 }
 
-fn named<'a, 'm>(sums: &'m mut BTreeMap<String, Sum<'a>>, name: &str) -> &'m mut Sum<'a> {
-    sums.entry(folded(name).into_owned()).or_insert_with(|| Sum { name: name.to_owned(), ..Sum::default() })
+fn entry_for<'a, 'm>(aggregates: &'m mut BTreeMap<String, Aggregate<'a>>, name: &str) -> &'m mut Aggregate<'a> {
+    aggregates
+        .entry(folded(name).into_owned())
+        .or_insert_with(|| Aggregate { name: name.to_owned(), ..Aggregate::default() })
 }
 
 #[derive(JsonSchema, Serialize)]
@@ -133,9 +141,9 @@ struct Summary<'s> {
     kind: &'static str,
     name: &'s str,
     datacenter: &'s str,
-    tags: Names<'s>,
-    nodes: Names<'s>,
-    external_sources: Names<'s>,
+    tags: NullIfEmpty<'s>,
+    nodes: NullIfEmpty<'s>,
+    external_sources: NullIfEmpty<'s>,
     instance_count: usize,
     checks_passing: usize,
     checks_warning: usize,
@@ -146,19 +154,19 @@ struct Summary<'s> {
 }
 
 /// Written as `null` when empty, as Go writes a nil slice.
-struct Names<'s>(&'s BTreeSet<&'s str>);
+struct NullIfEmpty<'s>(&'s BTreeSet<&'s str>);
 
-impl Serialize for Names<'_> {
+impl Serialize for NullIfEmpty<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0.is_empty() { serializer.serialize_none() } else { self.0.serialize(serializer) }
     }
 }
 
-shown_as!(Names<'_>, Option<Vec<String>>);
+shown_as!(NullIfEmpty<'_>, Option<Vec<String>>);
 
 impl<'s> Summary<'s> {
-    fn of(sum: &'s Sum<'_>) -> Self {
-        let Sum {
+    fn of(aggregate: &'s Aggregate<'_>) -> Self {
+        let Aggregate {
             name,
             kind,
             datacenter,
@@ -172,15 +180,15 @@ impl<'s> Summary<'s> {
             gateways: _,
             upstreams: _,
             asks: _,
-        } = sum;
+        } = aggregate;
         let count = |status| checks.values().filter(|found| **found == status).count();
         Self {
             kind: kind.as_str(),
             name,
             datacenter,
-            tags: Names(tags),
-            nodes: Names(nodes),
-            external_sources: Names(sources),
+            tags: NullIfEmpty(tags),
+            nodes: NullIfEmpty(nodes),
+            external_sources: NullIfEmpty(sources),
             instance_count: *instances,
             checks_passing: count(Status::Passing),
             checks_warning: count(Status::Warning),
@@ -202,10 +210,10 @@ pub(in crate::http) struct Listed<'s> {
 }
 
 impl<'s> Listed<'s> {
-    fn of(sum: &'s Sum<'_>) -> Self {
-        let connected_with_proxy = sum.proxied.is_some();
-        let connected_with_gateway = !sum.gateways.is_empty();
-        Self { summary: Summary::of(sum), connected_with_proxy, connected_with_gateway }
+    fn of(aggregate: &'s Aggregate<'_>) -> Self {
+        let connected_with_proxy = aggregate.proxied.is_some();
+        let connected_with_gateway = !aggregate.gateways.is_empty();
+        Self { summary: Summary::of(aggregate), connected_with_proxy, connected_with_gateway }
     }
 }
 
@@ -255,8 +263,9 @@ impl<'s> Intention<'s> {
 
 impl<'s> Neighbour<'s> {
     /// `None` for proxies and gateways between services.
-    fn of(sum: &'s Sum<'_>, source: &'static str, intention: Intention<'s>) -> Option<Self> {
-        let end = matches!(sum.kind, ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway);
-        end.then(|| Self { summary: Summary::of(sum), source, intention })
+    fn of(aggregate: &'s Aggregate<'_>, source: &'static str, intention: Intention<'s>) -> Option<Self> {
+        let is_endpoint =
+            matches!(aggregate.kind, ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway);
+        is_endpoint.then(|| Self { summary: Summary::of(aggregate), source, intention })
     }
 }
