@@ -239,11 +239,10 @@ impl<'a> ServerInfo<'a> {
     }
 
     fn state<'k>(&'k self, term: u64, none: &'k BTreeMap<String, String>) -> ServerState<'k> {
-        let (status, node_type) = match (self.server.leader, self.server.voter) {
-            (true, _) => ("leader", "voter"),
-            (false, true) => ("voter", "voter"),
-            // It is about to become a voter.
-            (false, false) => ("non-voter", "voter"),
+        let status = match (self.server.leader, self.server.voter) {
+            (true, _) => "leader",
+            (false, true) => "voter",
+            (false, false) => "non-voter",
         };
         ServerState {
             id: self.server.id,
@@ -259,7 +258,8 @@ impl<'a> ServerInfo<'a> {
             read_replica: false,
             status,
             meta: self.member.map_or(none, |member| &member.tags),
-            node_type,
+            // There are no read replicas: every non-voter is about to be promoted.
+            node_type: "voter",
         }
     }
 }

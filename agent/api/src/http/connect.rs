@@ -32,8 +32,10 @@ const NAME_MAX: usize = 255;
 const PUBLIC_KEY_LEN: usize = 65;
 
 pub(super) fn enabled(context: &Context<'_>) -> Result<(), Reply> {
-    let off = || Reply::text(500, "Connect must be enabled in order to use this endpoint");
-    context.facts.config.connect.then_some(()).ok_or_else(off)
+    if !context.facts.config.connect {
+        return Err(Reply::text(500, "Connect must be enabled in order to use this endpoint"));
+    }
+    Ok(())
 }
 
 pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
@@ -84,11 +86,14 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
         context.require(Access::Write, Resource::Acl, "")?;
     }
     let is_rsa = matches!(settings.key_kind, Some(("rsa", _))) && store.feature_level() >= MESH_LEVEL;
+    if !context.view.leading {
+        return Ok(Plan::Leader);
+    }
+    // Generating an RSA key and calling Vault take too long for a handler.
+    if is_rsa || settings.vault.is_some() || uses_vault(store) {
+        return Ok(Plan::Composite(Box::new(Composite::Ca { settings: Box::new(settings), forced })));
+    }
     let command = match store.authority() {
-        _ if !context.view.leading => return Ok(Plan::Leader),
-        _ if is_rsa || settings.vault.is_some() || uses_vault(store) => {
-            return Ok(Plan::Composite(Box::new(Composite::Ca { settings: Box::new(settings), forced })));
-        }
         Some(active) if store.feature_level() >= MESH_LEVEL => {
             let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
             let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;

@@ -25,11 +25,10 @@ pub(super) struct Datacenter<'a> {
 }
 
 fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
-    if !context.facts.config.disable_coordinates {
-        Ok(())
-    } else {
-        Err(Reply::text(401, "Coordinate support disabled"))
+    if context.facts.config.disable_coordinates {
+        return Err(Reply::text(401, "Coordinate support disabled"));
     }
+    Ok(())
 }
 
 /// There are no segments: a named one has no rows.

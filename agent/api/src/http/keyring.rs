@@ -71,7 +71,7 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
 /// Where Go finds the mistake.
 const fn error_offset(error: &DecodeError) -> usize {
     match *error {
-        DecodeError::InvalidByte(offset, _) | DecodeError::InvalidLastSymbol { offset: offset, .. } => offset,
+        DecodeError::InvalidByte(offset, _) | DecodeError::InvalidLastSymbol { offset, .. } => offset,
         DecodeError::InvalidLength(length) => length / 4 * 4,
         DecodeError::InvalidPadding => 0,
     }

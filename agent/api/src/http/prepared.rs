@@ -118,8 +118,9 @@ fn invalid(cause: impl std::fmt::Display) -> Reply {
 /// Reads and validates a definition without its id. The store checks whether it fits the rest of the catalog.
 fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
     super::expansion::template(object)?;
-    let read = || Ok::<_, BadField>((object.string("Name")?, object.string("Session")?, object.string("Token")?));
-    let (name, session, token) = read().map_err(decode_error)?;
+    let name = object.string("Name").map_err(decode_error)?;
+    let session = object.string("Session").map_err(decode_error)?;
+    let token = object.string("Token").map_err(decode_error)?;
     let (kind, template) = template(object).map_err(decode_error)?;
     let (service, nearest) = service(object).map_err(decode_error)?;
     let dns = object.object("DNS").map_err(decode_error)?;

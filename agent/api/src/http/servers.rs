@@ -54,9 +54,13 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     let member = context.local.members.iter().find(|member| member.id == server.id);
     let is_alive = server.id == context.facts.node_id
         || member.is_some_and(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
+    if !is_alive {
+        return ServerState::Silent;
+    }
+    if server.leader && known_leader {
+        return ServerState::Leads;
+    }
     match view.store.server_state(&server.name) {
-        _ if !is_alive => ServerState::Silent,
-        _ if server.leader && known_leader => ServerState::Leads,
         Some((state, _)) if known_leader && !state.is_well() => state,
         _ => ServerState::Follows,
     }

@@ -95,6 +95,7 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         }
     }
     if !invalid.is_empty() {
+        // The response also lists the operations that the state would refuse, which only the leader knows for sure.
         if !context.view.leading {
             return Ok(Plan::Leader);
         }
@@ -104,6 +105,7 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         let pretty = super::pretty(context.facts, call);
         return Ok(Plan::Answer(answer::with_missing_rule(wire::transaction_failed(invalid, pretty).into(), &others)));
     }
+    // A transaction that only reads needs no log entry, unless a sequencer must be checked.
     match read_only_lookups(&ops).filter(|_| fence.is_none()) {
         Some(looks) => options::read_now(context, call, Query::Txn { looks }),
         None => Ok(Plan::Write(Command::Txn(Txn { fence, ops }), WriteAnswer::Results)),

@@ -123,11 +123,10 @@ pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     let is_secondary = primary(config, &context.view.store) != config.datacenter;
     let needs_leader =
         is_secondary || (is_federated(context) && is_operator_route(call) && context.view.leader.is_some());
-    Ok(match needs_leader {
-        false => Plan::Answer(replication_status(context, call, &WanStatus::default())),
-        true if context.view.leading => topic(WanTopic::Replication),
-        true => Plan::Leader,
-    })
+    if !needs_leader {
+        return Ok(Plan::Answer(replication_status(context, call, &WanStatus::default())));
+    }
+    Ok(if context.view.leading { topic(WanTopic::Replication) } else { Plan::Leader })
 }
 
 /// Whether it is not Consul's `/v1/acl/replication`, which needs no token.

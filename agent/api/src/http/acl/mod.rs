@@ -56,8 +56,7 @@ pub fn stranger(why: Stranger, permission: Permission) -> Reply {
 
 /// Refuses a call while access control is off.
 fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
-    let off = || Reply::text(401, "ACL support disabled");
-    context.facts.config.acl.enabled.then_some(()).ok_or_else(off)
+    if context.facts.config.acl.enabled { Ok(()) } else { Err(Reply::text(401, "ACL support disabled")) }
 }
 
 /// As [`require_enabled`], for changes, which are checked on the leader. `Ok(false)`: this is another server, or one that leads but
@@ -107,7 +106,7 @@ fn require_present<'t>(text: &'t str, what: &str) -> Result<&'t str, Reply> {
 
 /// The id of a row, in the one form that Consul reads.
 fn parse_id(text: &str) -> Option<Uuid> {
-    super::session::parse_id(text)
+    super::session::id(text)
 }
 
 /// The id in a parameter that a list is restricted to.

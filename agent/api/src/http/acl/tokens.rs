@@ -37,8 +37,8 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
         service: text("servicename"),
         now_ms: context.unix_ms,
     };
-    let by = [wanted.policy.is_some(), wanted.role.is_some(), wanted.method.is_some(), wanted.service.is_some()];
-    if by.into_iter().filter(|by| *by).count() > 1 {
+    let filters = [wanted.policy.is_some(), wanted.role.is_some(), wanted.method.is_some(), wanted.service.is_some()];
+    if filters.into_iter().filter(|is_set| *is_set).count() > 1 {
         let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
         return Err(Reply::text(500, text));
     }
@@ -62,34 +62,35 @@ fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, 
     }
     let found = Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms });
     let (_, found) = found.run(&context.view.store, &context.speaker.may);
-    let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown()) };
-    let token = found.first().ok_or_else(unknown)?;
-    let row = token.row.token().ok_or_else(unknown)?;
+    let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown_token()) };
+    let token = found.first().ok_or_else(unknown_token)?;
+    let row = token.row.token().ok_or_else(unknown_token)?;
     let acl = context.view.store.acl();
     let config = &context.facts.config.acl;
     let roles = row.grants.roles.iter().filter_map(|id| acl.role(*id));
     let roles: Vec<Linked> = roles.map(|role| Linked::of(acl, AclRow::Role(Arc::clone(role)))).collect();
     let policies = acl.expanded(&row.grants, &context.facts.config.datacenter);
-    let down = match config.down {
+    let down_policy = match config.down {
         DownPolicy::ExtendCache => "extend-cache",
         DownPolicy::Deny => "deny",
         DownPolicy::Allow => "allow",
     };
-    let agent = (if config.open { "allow" } else { "deny" }, down, &**context.called_node(call));
-    let shown = WireExpanded::of(token, &roles, &policies, agent).ok_or_else(unknown)?;
+    let default_policy = if config.open { "allow" } else { "deny" };
+    let shown = WireExpanded::of(token, &roles, &policies, default_policy, down_policy, context.called_node(call))
+        .ok_or_else(unknown_token)?;
     Ok(Plan::Answer(answer::dated(context, Consistency::Default, wire::reply(context, call, &shown))))
 }
 
-fn unknown() -> Reply {
+fn unknown_token() -> Reply {
     Reply::text(403, UNKNOWN_TOKEN)
 }
 
 /// The token that the client speaks with, with its secret.
 pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let Who::Token(accessor) = context.speaker.who else { return Err(unknown()) };
+    let Who::Token(accessor) = context.speaker.who else { return Err(unknown_token()) };
     let acl = context.view.store.acl();
-    let token = acl.token(accessor).ok_or_else(unknown)?;
+    let token = acl.token(accessor).ok_or_else(unknown_token)?;
     let linked = Linked::of(acl, AclRow::Token(Arc::clone(token)));
     let pretty = crate::http::pretty(context.facts, call);
     let reply = Reply::json(wire::acl_row(&linked, Shown::Plain, pretty));
@@ -252,7 +253,7 @@ pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Rep
     let object = Object::of(&value).map_err(field_error(KIND))?;
     let description = object.string("Description").map_err(field_error(KIND))?;
     let found = parse_id(text).and_then(|accessor| context.view.store.acl().token(accessor));
-    let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown)?;
+    let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown_token)?;
     if !old.method.is_empty() {
         return Err(invalid_request("Cannot clone a token created from an auth method"));
     }

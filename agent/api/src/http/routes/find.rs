@@ -106,12 +106,12 @@ fn is_blocked(prefixes: &[String], path: &str) -> bool {
 /// Whether the client may change anything. A call from another agent was already checked there; a unix socket is
 /// protected by the permissions of its file.
 fn may_write(facts: &Facts, call: &Call) -> bool {
-    let reads = matches!(call.method, Method::Get | Method::Head | Method::Options);
-    let from =
-        call.source.filter(|_| !reads && call.agent.is_none() && !facts.config.http_config.write_from.is_empty());
-    from.is_none_or(|from| {
-        facts.config.http_config.write_from.iter().any(|network| network.contains(&from.to_canonical()))
-    })
+    let allowed = &facts.config.http_config.write_from;
+    let is_read = matches!(call.method, Method::Get | Method::Head | Method::Options);
+    if is_read || call.agent.is_some() || allowed.is_empty() {
+        return true;
+    }
+    call.source.is_none_or(|source| allowed.iter().any(|network| network.contains(&source.to_canonical())))
 }
 
 /// The kind of body that a call may have, known before the body is read.
@@ -125,7 +125,9 @@ pub fn body(method: Method, path: &str) -> Body {
 fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
     static BY_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Route>>> = LazyLock::new(|| {
         let mut routes = BTreeMap::<_, Vec<_>>::new();
-        ROUTES.iter().for_each(|route| routes.entry(segment(route.pattern.template())).or_default().push(route));
+        for route in ROUTES {
+            routes.entry(segment(route.pattern.template())).or_default().push(route);
+        }
         routes
     });
     fn segment(path: &str) -> &str {
@@ -136,8 +138,8 @@ fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
 
 /// The most specific pattern for a path, and the id in it.
 fn best_match(path: &str) -> Option<(Pattern, &str)> {
-    let of = candidates(path).filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
-    of.max_by_key(|(pattern, _)| pattern.weight())
+    let matching = candidates(path).filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
+    matching.max_by_key(|(pattern, _)| pattern.weight())
 }
 
 fn no_route(path: &str) -> Reply {
@@ -165,7 +167,9 @@ fn clean(path: &str) -> Cow<'_, str> {
     for segment in path.split('/') {
         match segment {
             "" | "." => {}
-            ".." => drop(remaining.pop()),
+            ".." => {
+                remaining.pop();
+            }
             segment => remaining.push(segment),
         }
     }

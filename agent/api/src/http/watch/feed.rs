@@ -177,9 +177,15 @@ impl Feed {
         if let Some(reason) = reason {
             self.last += 1;
             let text = String::from_utf8_lossy(body);
-            write_event(&mut out, (self.stream, self.last), "snapshot", &state.watch.name, |data| {
-                let _ = write!(data, ",\"Reason\":\"{}\",\"Rows\":{}", reason.as_str(), text.trim_end());
-            });
+            write_event(
+                &mut out,
+                Position { stream: self.stream, number: self.last },
+                "snapshot",
+                &state.watch.name,
+                |data| {
+                    let _ = write!(data, ",\"Reason\":\"{}\",\"Rows\":{}", reason.as_str(), text.trim_end());
+                },
+            );
             state.snapshot = Ok(self.last);
             let number = self.last;
             state.rows = rows.iter().map(|(key, row)| (key.clone(), sent(row, number))).collect();
@@ -189,17 +195,29 @@ impl Feed {
         let deleted: Vec<String> = deleted.into_iter().cloned().collect();
         for key in deleted {
             self.last += 1;
-            write_event(&mut out, (self.stream, self.last), "delete", &state.watch.name, |data| {
-                let _ = write!(data, ",\"Key\":{}", quoted(&key));
-            });
+            write_event(
+                &mut out,
+                Position { stream: self.stream, number: self.last },
+                "delete",
+                &state.watch.name,
+                |data| {
+                    let _ = write!(data, ",\"Key\":{}", quoted(&key));
+                },
+            );
             state.rows.insert(key.clone(), Row { known: ClientState::Deleted, number: self.last, service: None });
             self.deleted.push_back((self.last, watch, key));
         }
         for (key, row) in changed {
             self.last += 1;
-            write_event(&mut out, (self.stream, self.last), "set", &state.watch.name, |data| {
-                let _ = write!(data, ",\"Key\":{},\"Row\":{}", quoted(key), row.get());
-            });
+            write_event(
+                &mut out,
+                Position { stream: self.stream, number: self.last },
+                "set",
+                &state.watch.name,
+                |data| {
+                    let _ = write!(data, ",\"Key\":{},\"Row\":{}", quoted(key), row.get());
+                },
+            );
             state.rows.insert(key.clone(), sent(row, self.last));
         }
         self.trim_deletions();
@@ -223,7 +241,7 @@ impl Feed {
 /// Writes one event. Each line of indented JSON becomes a line of the data.
 fn write_event(
     out: &mut String,
-    (stream, number): (u64, u64),
+    Position { stream, number }: Position,
     kind: &str,
     watch: &str,
     rest: impl FnOnce(&mut String),
@@ -262,7 +280,10 @@ fn service(shape: Shape, row: &str) -> Option<Cow<'_, str>> {
         #[serde(borrow)]
         service: Cow<'a, str>,
     }
-    let instance: Instance<'_> = (shape == Shape::Instances).then(|| serde_json::from_str(row))?.ok()?;
+    if shape != Shape::Instances {
+        return None;
+    }
+    let instance: Instance<'_> = serde_json::from_str(row).ok()?;
     Some(instance.service)
 }
 

@@ -482,7 +482,9 @@ impl<'a> WireExpanded<'a> {
         token: &'a Linked,
         roles: &'a [Linked],
         policies: &'a [std::sync::Arc<AclPolicy>],
-        (default_policy, down_policy, resolved_by_agent): (&'static str, &'static str, &'a str),
+        default_policy: &'static str,
+        down_policy: &'static str,
+        resolved_by_agent: &'a str,
     ) -> Option<Self> {
         let row = token.row.token()?;
         let role = |linked: &'a Linked| match &linked.row {

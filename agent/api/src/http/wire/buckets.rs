@@ -1,6 +1,6 @@
 //! `?lictor-buckets` on health queries: only what a load balancer needs, and only where that differs from what it has.
 //!
-//! Instances are hashed into 256 buckets. The client sends the tags of those that it has, so the server keeps no state. The
+//! Instances are hashed into 256 buckets. The client sends the tags of the buckets it has, so the server keeps no state. The
 //! response has a row `Bucket` with the new tag of each one that differs, followed by its instances.
 
 use super::Encoded;
@@ -15,7 +15,7 @@ pub(crate) const PARAMETER: &str = "lictor-buckets";
 const TAG_SIZE: usize = 12;
 const SLOW_START: &str = "lictor-slow-start";
 
-/// A failing check for each kind of failure that proxies tell apart.
+/// The check id and status that stand for an instance's failure. Proxies only distinguish maintenance from other checks.
 fn failure(instance: &Instance) -> Option<(&'static str, &'static str)> {
     let id = if instance.checks.iter().any(|check| check.id.is_maintenance()) {
         lictor_catalog::model::NODE_MAINTENANCE
@@ -38,13 +38,36 @@ fn row(instance @ Instance { node, service, .. }: &Instance, datacenter: &str) -
             "Weights": {"Passing": service.weights.passing, "Warning": service.weights.warning},
         },
     });
-    service.meta.get(SLOW_START).inspect(|time| row["Service"]["Meta"] = json!({SLOW_START: time}));
-    service.extension.locality.as_ref().inspect(|place| row["Service"]["Locality"] = json!({"Zone": place.zone}));
-    failure(instance).inspect(|(id, status)| row["Checks"] = json!([{"CheckID": id, "Status": status}]));
+    if let Some(duration) = service.meta.get(SLOW_START) {
+        row["Service"]["Meta"] = json!({SLOW_START: duration});
+    }
+    if let Some(locality) = &service.extension.locality {
+        row["Service"]["Locality"] = json!({"Zone": locality.zone});
+    }
+    if let Some((id, status)) = failure(instance) {
+        row["Checks"] = json!([{"CheckID": id, "Status": status}]);
+    }
     if instance.is_retained() {
         row["Retained"] = json!([]);
     }
     row
+}
+
+/// Hashes everything that [`row`] shows of an instance.
+fn hash_row(instance @ Instance { node, service, .. }: &Instance, hasher: &mut DefaultHasher) {
+    node.address.hash(hasher);
+    node.tagged_addresses.hash(hasher);
+    service.address.hash(hasher);
+    service.port.hash(hasher);
+    failure(instance).hash(hasher);
+    instance.is_retained().hash(hasher);
+    service.weights.passing.hash(hasher);
+    service.weights.warning.hash(hasher);
+    service.meta.get(SLOW_START).hash(hasher);
+    for (name, tagged) in &service.tagged_addresses {
+        (name, &tagged.address, tagged.port).hash(hasher);
+    }
+    service.extension.locality.as_ref().map(|locality| &locality.zone).hash(hasher);
 }
 
 pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> Encoded {
@@ -59,18 +82,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
         let mut hasher = DefaultHasher::new();
         (&*node.name, &*service.id).hash(&mut hasher);
         let (hasher, members) = buckets.entry(hasher.finish() as u8).or_default();
-        (
-            &node.address,
-            &node.tagged_addresses,
-            &service.address,
-            service.port,
-            failure(instance),
-            instance.is_retained(),
-        )
-            .hash(hasher);
-        (service.weights.passing, service.weights.warning, service.meta.get(SLOW_START)).hash(hasher);
-        service.tagged_addresses.iter().for_each(|(name, at)| (name, &at.address, at.port).hash(hasher));
-        service.extension.locality.as_ref().map(|place| &place.zone).hash(hasher);
+        hash_row(instance, hasher);
         members.push(instance);
     }
     let mut rows = Vec::new();
@@ -84,7 +96,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
     Encoded { headers: &[(PARTIAL, "true")], ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }
 }
 
-/// A whole response with the buckets of a later one. `None` unless both have buckets.
+/// Applies the buckets of a later, partial response to a complete one. `None` unless both have buckets.
 pub(crate) fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
     // Within a string, the quotes would be escaped.
     const START: &str = r#"{"Bucket":""#;

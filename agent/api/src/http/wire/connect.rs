@@ -221,7 +221,9 @@ impl WireConfiguration {
         let mut config: Value = written.unwrap_or_else(|| lifetimes.clone());
         // Durations are always shown as text.
         for (key, value) in config.as_object_mut().into_iter().flatten().filter(|(_, value)| !value.is_string()) {
-            lifetimes.get(key).into_iter().for_each(|text| value.clone_from(text));
+            if let Some(text) = lifetimes.get(key) {
+                value.clone_from(text);
+            }
         }
         let provider = config.as_object_mut().and_then(|config| config.remove(PROVIDER_KEY));
         Self {

@@ -105,11 +105,15 @@ pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> 
         list.and_then(Value::as_array_mut).into_iter().flatten()
     }
     let fill = |object: &mut Value, key: &str, empty: Value| {
-        object.as_object_mut().map(|object| _ = object.entry(key).or_insert(empty))
+        if let Some(object) = object.as_object_mut() {
+            object.entry(key).or_insert(empty);
+        }
     };
     let mut shown = json!(settings);
     if form == ProxyForm::Agent {
-        items(shown.pointer_mut("/Expose/Paths")).for_each(|path| _ = fill(path, "ParsedFromCheck", json!(false)));
+        for path in items(shown.pointer_mut("/Expose/Paths")) {
+            fill(path, "ParsedFromCheck", json!(false));
+        }
         return shown;
     }
     fill(&mut shown, "Mode", json!(""));
@@ -119,7 +123,9 @@ pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> 
         let keys = ["MaxConnections", "MaxPendingRequests", "MaxConcurrentRequests"];
         // In this spelling, they come from `service-defaults`.
         if keys.iter().any(|key| limits.get(key).is_some()) {
-            keys.into_iter().for_each(|key| _ = fill(limits, key, Value::Null));
+            for key in keys {
+                fill(limits, key, Value::Null);
+            }
         }
     }
     shown
