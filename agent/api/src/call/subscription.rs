@@ -2,7 +2,7 @@
 
 use super::Call;
 
-/// The header of an answer that has only the instances of the services that have changed.
+/// The header of a response that has only the instances of the services that have changed.
 pub const PARTIAL: &str = "x-lictor-partial";
 
 /// The layout of rows in a body, and the fields that make up their key.
@@ -22,17 +22,17 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// Whether its rows can change without a new index, so that it has to be read again and again.
+    /// Whether its rows can change without a new index, so that it must be polled.
     pub const fn is_polled(self) -> bool {
         matches!(self, Self::Members | Self::State | Self::Troubles)
     }
 
-    /// Whether the order of its rows matters, so that they are always told together.
+    /// Whether the order of its rows matters, so that they are always sent together.
     pub const fn is_ordered(self) -> bool {
         matches!(self, Self::Troubles | Self::Changes)
     }
 
-    /// Whether it changes with everything in the catalog, so that several changes are told together.
+    /// Whether it changes with everything in the catalog, so that its changes are sent in batches.
     pub const fn is_broad(self) -> bool {
         matches!(self, Self::Instances | Self::Troubles | Self::Changes)
     }
@@ -62,7 +62,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The read as the leader answers it, while there is one.
+    /// The same read without `?stale`, for use while there is a leader.
     pub fn fresh(&self) -> Call {
         Call { params: self.read.params.without("stale"), ..self.read.clone() }
     }

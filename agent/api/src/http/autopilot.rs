@@ -113,8 +113,8 @@ pub fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     plan_report(context, call, Report::State)
 }
 
-/// The leader knows most of the servers' health, and only the process around it knows the date. With `stale`, a server without
-/// a leader says at once what it knows.
+/// Only the leader tracks the servers' health. With `stale`, a server without a leader reports what it knows instead
+/// of waiting for one.
 fn plan_report(context: &Context<'_>, call: &Call, report: Report) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let here = context.view.leading || context.view.leader.is_none() && call.params.has("stale");
@@ -190,12 +190,12 @@ struct ServerInfo<'a> {
 impl<'a> ServerInfo<'a> {
     fn of(context: &Context<'a>, server: &'a Server, unix_ms: u64) -> Self {
         let member = context.local.members.iter().find(|member| member.id == server.id);
-        // Only the leader hears the others.
+        // Only the leader has contact with all servers; any other server estimates.
         let estimated_health =
             || Health { healthy: servers::state(context, server).is_well(), last_contact: None, since: context.now };
         let Health { healthy, last_contact, since } = server.health.unwrap_or_else(estimated_health);
         let stable_ms = u64::try_from(context.now.since(since).as_millis()).unwrap_or(u64::MAX);
-        // A server that was never heard has been silent for as long as it has been unhealthy.
+        // Without any contact, report the time since the server's health last changed.
         let last_contact = last_contact.unwrap_or_else(|| context.now.since(since));
         Self {
             server,
@@ -277,7 +277,7 @@ impl Tally {
         Self::count(servers.iter().map(|server| (server, server.health.is_some_and(|health| health.healthy))))
     }
 
-    /// Of servers that are healthy or not.
+    /// Counts servers, each paired with whether it is healthy.
     fn count<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clone) -> Self {
         let (failure_tolerance, _) = servers::quorum_margin(servers.clone());
         Self { healthy: servers.into_iter().all(|(_, healthy)| healthy), failure_tolerance }

@@ -1,4 +1,4 @@
-//! `/v1/changes`: what has changed lately. An addition to Consul's API.
+//! `/v1/changes`: the journal of recent changes. An addition to Consul's API.
 
 use super::{Context, options};
 use crate::call::{Call, Plan, Reply};
@@ -16,7 +16,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
             let span =
                 parse_duration(span).map_err(|bad| Reply::text(400, format!("Invalid since {span:?}: {bad}")))?;
             let since = context.unix_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
-            // Clients that ask in the same second share the answer.
+            // Rounded, so that requests within the same second share one response.
             since / 1000 * 1000
         }
     };

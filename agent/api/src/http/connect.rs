@@ -81,7 +81,7 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(decode_error)?;
     let settings = CaSettings::of(&provider, &config).map_err(settings_error)?;
     let store = &context.view.store;
-    // Such a file could hold a management token.
+    // These settings make the server send a local file to Vault, and that file could hold a management token.
     if settings.vault.as_ref().is_some_and(VaultSettings::sends_files) {
         context.require(Access::Write, Resource::Acl, "")?;
     }
@@ -135,14 +135,14 @@ pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     Ok(Plan::Certify(Certify { service, key }))
 }
 
-/// The call that [`sign`] answers.
+/// Builds the request that [`sign`] handles.
 pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
     let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
     let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
     Call { body: body.to_string().into(), token: token.to_owned(), ..call }
 }
 
-/// The leader's answer to it: a certificate, and how long it is valid.
+/// The response to [`sign`]: a certificate, and how long it is valid.
 pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply {
     signed_with(certificate, &[], index, life)
 }
@@ -155,10 +155,10 @@ pub fn signed_with(certificate: &Certificate, chain: &[&[u8]], index: Index, lif
     Reply::json(wire::shown(&leaf, false)).with("cache-control", format!("max-age={}", life.as_secs()))
 }
 
-/// Reads the leader's answer.
+/// Reads the leader's response.
 ///
 /// # Errors
-/// The answer itself if the leader did not sign, or what is wrong with it.
+/// The response itself if the leader did not sign, or what is wrong with it.
 pub fn read_signed(reply: Reply) -> Result<(wire::Leaf, Duration), Reply> {
     if reply.status != 200 {
         return Err(reply);

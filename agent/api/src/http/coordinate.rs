@@ -36,7 +36,7 @@ fn in_segment(call: &Call) -> Encoding {
     Encoding { form: options::unless_in(call, "segment"), ..Encoding::default() }
 }
 
-/// The coordinates of the servers. Those of a datacenter that is alone are their places on the LAN.
+/// The coordinates of the servers. Without other datacenters, their LAN coordinates are used.
 pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     if wan::is_federated(context) {

@@ -1,4 +1,4 @@
-//! Limits on definitions that grow when they are read. They apply before the caller's permissions are known.
+//! Limits on definitions that take far more memory when parsed than as text. They apply before the caller's permissions are known.
 
 use crate::call::{Call, Reply};
 use lictor_base::json::Object;

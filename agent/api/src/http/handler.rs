@@ -1,4 +1,4 @@
-//! What every handler is given, and how it reads ids and bodies.
+//! The context of a handler, and helpers that parse ids and request bodies.
 
 use super::acl;
 use super::route::Permission;
@@ -24,7 +24,7 @@ pub struct Context<'a> {
     pub now: Instant,
     /// The time of day as Unix time in ms.
     pub unix_ms: u64,
-    /// The client.
+    /// The caller: its identity and permissions.
     pub speaker: &'a Speaker,
 }
 
@@ -34,37 +34,37 @@ impl<'a> Context<'a> {
         call.agent.as_ref().unwrap_or(&self.facts.node_name)
     }
 
-    /// Refuses a client that may not do this.
+    /// Fails with 403 unless the caller has this permission.
     pub(super) fn require(&self, access: Access, resource: Resource, name: &str) -> Result<(), Reply> {
         let asked = self.speaker.may.ask(access, resource, name);
         asked.map_err(|right| acl::denied(self.speaker, &right, Permission::Filtered))
     }
 
-    /// A reply with what the client may see of a list, and whether that is all.
+    /// Adds the header that says that ACLs hid some rows, if they did and the caller may know it.
     pub(super) fn filtered(&self, reply: Reply, seen: &Noting<'_>) -> Reply {
         if seen.left_out() && self.speaker.hears_of_filters() { reply.with(acl::FILTERED, "true") } else { reply }
     }
 }
 
-/// Decides what to do with a call. `rest` is the decoded id in the path. An `Err` is an early answer.
+/// Turns a request into a plan. `rest` is the decoded id in the path. An `Err` is a response that is sent at once.
 pub type Handler = fn(&Context<'_>, &Call, rest: &str) -> Result<Plan, Reply>;
 
-/// Whether the answer is indented: `?pretty`, or always under `-dev`.
+/// Whether the response is indented: `?pretty`, or always under `-dev`.
 pub fn pretty(facts: &Facts, call: &Call) -> bool {
     facts.config.dev || call.params.has("pretty")
 }
 
-/// The name at the end of the path.
+/// The name at the end of the path, or 400 with the text `missing` if it is empty.
 pub(super) fn require_name(rest: &str, missing: &'static str) -> Result<String, Reply> {
     if rest.is_empty() { Err(Reply::text(400, missing)) } else { Ok(rest.to_owned()) }
 }
 
-/// The body as JSON, with only the fields that `T` has. Like Go's decoder, it ignores what follows the first value.
+/// Parses the body, and checks its field names against `T`. Like Go's decoder, it ignores what follows the first value.
 pub(super) fn parse_body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
     parse_body_with::<T>(call, |cause| decode_error(cause))
 }
 
-/// As [`parse_body`], with another prefix for errors.
+/// As [`parse_body`], with `refuse` building the error response.
 pub(super) fn parse_body_with<T: JsonSchema>(
     call: &Call,
     refuse: impl Fn(&dyn Display) -> Reply,
@@ -74,7 +74,7 @@ pub(super) fn parse_body_with<T: JsonSchema>(
     Ok(parsed)
 }
 
-/// The body as JSON. The error is the cause, as Go's decoder words it if the body is cut short.
+/// The body as JSON. A truncated body gives the error text of Go's decoder.
 pub(super) fn json(call: &Call) -> Result<Value, String> {
     if call.body.iter().all(u8::is_ascii_whitespace) {
         return Err("EOF".to_owned());

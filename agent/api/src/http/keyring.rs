@@ -1,4 +1,4 @@
-//! `/v1/operator/keyring`: the keys of gossip, which can be changed while all agents run.
+//! `/v1/operator/keyring`: lists and rotates the gossip keys of a running cluster.
 
 use super::handler::parse_body;
 use super::openapi::body::GossipKey;
@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// What Consul calls the servers of all datacenters.
+/// Consul's name for the gossip pool of the servers of all datacenters.
 const WAN: &str = "WAN";
 
 /// The keys of the servers or of all members of a datacenter, with how many have them.
@@ -36,7 +36,7 @@ pub fn list(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Repl
     change(context, call, rest)
 }
 
-/// Lists the keys (GET), installs one (POST), seals with it (PUT), or removes it (DELETE).
+/// Lists the keys (GET), installs one (POST), makes it the primary key (PUT), or removes it (DELETE).
 pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if wan::is_federated(context) && !call.params.has("local-only") {
         return Ok(wan::topic(WanTopic::Keys));
@@ -45,7 +45,7 @@ pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     Ok(Plan::Act(Act::Keys(order(call, std::slice::from_ref(&context.facts.config.datacenter))?)))
 }
 
-/// What a call asks the members of these datacenters to do.
+/// Parses the key operation of a request. `datacenters` only appear in error texts.
 pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Reply> {
     relay_factor(call)?;
     if call.method == Method::Get {
@@ -68,7 +68,7 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
     })
 }
 
-/// Where Go finds the mistake.
+/// The offset that Go reports for invalid base64.
 const fn error_offset(error: &DecodeError) -> usize {
     match *error {
         DecodeError::InvalidByte(offset, _) | DecodeError::InvalidLastSymbol { offset, .. } => offset,
@@ -88,7 +88,7 @@ fn relay_factor(call: &Call) -> Result<(), Reply> {
     }
 }
 
-/// What Consul calls the members of a datacenter.
+/// Consul's name for the gossip pool of one datacenter.
 fn lan(datacenter: &str) -> String {
     format!("{datacenter} (LAN)")
 }
@@ -98,7 +98,7 @@ fn error_reply(errors: &[String]) -> Reply {
     Reply::text(500, format!("{} errors occurred:{lines}\n\n", errors.len()))
 }
 
-/// What the members of one datacenter said to an order, or why it could not be asked.
+/// The results of a key operation at the members of one datacenter, or why it could not be reached.
 pub(crate) struct Pool {
     pub(crate) datacenter: String,
     pub(crate) holders: Result<Vec<Holder>, String>,
@@ -110,13 +110,13 @@ impl Pool {
     }
 }
 
-/// The answer to an order: the keys of a list, nothing, or who did not do it.
+/// The response to a key operation: the keys if `listed`, an empty body otherwise, or the members that failed.
 pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let own = Pool { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
     of_datacenters(&[own], listed, facts, call)
 }
 
-/// As [`told`]. A list leaves out the datacenters that could not be asked, and names them in a header.
+/// As [`told`]. A list leaves out the datacenters that could not be reached, and names them in a header.
 pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
     let servers = reached.clone().flat_map(|(datacenter, holders)| {

@@ -1,4 +1,4 @@
-//! What the status and headers of a response say, for the agent that has forwarded its request.
+//! Parses the status and headers of a response, for the agent that forwarded the request.
 
 use super::acl::{FILTERED, MISSING_RULE};
 use crate::call::Reply;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 pub(crate) const KNOWN_LEADER: &str = "x-consul-knownleader";
 pub(crate) const LAST_CONTACT: &str = "x-consul-lastcontact";
-/// The age from which a server may be cut off.
+/// A server whose state is at least this old may be partitioned from its leader.
 pub(crate) const CUT_OFF_AGE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

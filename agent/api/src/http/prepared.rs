@@ -18,7 +18,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     options::read(context, call, Query::PreparedQueries)
 }
 
-/// The leader draws the id.
+/// The leader generates the id.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let value = parse_body::<QueryDefinition>(call)?;
@@ -78,7 +78,7 @@ pub fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
         source: options::client_address(call),
         connect: given("connect").map(connect).transpose()?.unwrap_or_default(),
         limit: given("limit").map(limit).transpose()?.unwrap_or_default(),
-        // Drawn when the query is executed.
+        // Generated when the query is executed.
         seed: 0,
     };
     options::read_now(context, call, Query::Execute(execution))

@@ -1,5 +1,5 @@
-//! `/v1/status/servers`: which server leads, and how the others are. An addition to Consul's API, for those who look at
-//! once: any server answers from what it knows when there is no leader.
+//! `/v1/status/servers`: the leader, and the state of each server. An addition to Consul's API. It is meant for
+//! outages too, so without a leader any server responds with what it knows.
 
 use super::answer::Freshness;
 use super::{Context, options, wire};
@@ -44,7 +44,7 @@ struct ServerRow<'a> {
     behind: u64,
 }
 
-/// How a server is: as its leader sees it, or else by what the leader said last, and by gossip.
+/// A server's state as the leader tracks it. Other servers derive it from gossip and the leader's last report.
 pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     let view = context.view;
     if let Some(state) = server.state(view.applied, view.store.autopilot()) {
@@ -74,7 +74,7 @@ pub(super) fn quorum_margin<'a>(servers: impl Iterator<Item = (&'a Server, bool)
     (healthy.saturating_sub(majority), majority.saturating_sub(healthy))
 }
 
-/// The servers by the leader, or by this server if there is none or any may answer.
+/// Served by the leader, or by this server if there is no leader or the request has `?stale`.
 pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let view = context.view;
@@ -99,7 +99,7 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
         leaderless_since: if known_leader { String::new() } else { last_contact.clone() },
         last_contact,
         failure_tolerance,
-        // A server that lags may be unwell, and still be one of the majority.
+        // A lagging server is unhealthy, but still counts towards the quorum.
         missing: if known_leader { 0 } else { missing },
         servers: visible.map(shown).collect(),
     };

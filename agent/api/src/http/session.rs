@@ -36,7 +36,7 @@ pub fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Rep
     Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
 }
 
-/// Unknown sessions count as destroyed.
+/// Also succeeds for an unknown session.
 pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(match id(require_session(text)?) {
@@ -45,7 +45,7 @@ pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, R
     })
 }
 
-/// The leader draws the id.
+/// The leader generates the id.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let value = if call.body.is_empty() { Value::Null } else { parse_body::<SessionRequest>(call)? };

@@ -54,7 +54,7 @@ impl AgeLimits {
         self.bounded(self.max_age)
     }
 
-    /// The same while no newer response can be had.
+    /// The limit while no newer response is available.
     pub(crate) fn in_outage(&self) -> Duration {
         self.bounded(self.max_age.max(self.stale_if_error))
     }

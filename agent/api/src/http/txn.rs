@@ -1,7 +1,7 @@
 //! `/v1/txn`: several operations, all or none.
 //!
 //! A body of the wrong shape is refused as a whole (400, 413). Invalid operations are reported as failed (409), as are
-//! those that the state refuses; the answer lists all of them.
+//! those that the state refuses; the response lists all of them.
 
 use super::openapi::body as b;
 use super::registration::{self, Bad};
@@ -112,7 +112,7 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     }
 }
 
-/// The operations that are denied, or else those that would fail, so that the client gets all of its errors at once.
+/// The operations that are denied, or else those that fail in a dry run, so that the client gets all errors at once.
 fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Speaker) -> Vec<TxnFailure> {
     for op in &mut ops {
         if matches!(op, TxnOp::Look(look) if !may_fail(look, &speaker.may)) {

@@ -26,14 +26,14 @@ const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default)]
 pub struct WanStatus {
     pub view: Arc<WanView>,
-    /// The nearest first, each with the reason if it is unreachable.
+    /// The other datacenters, nearest first, each with the reason if it is unreachable.
     pub datacenters: Vec<(String, Option<String>)>,
     pub replication: ReplicationStatus,
     /// Only the leader of a primary has them.
     pub(crate) secondaries: Vec<SecondaryStatus>,
     /// Whether `primary_datacenter` is set.
     pub(crate) names_primary: bool,
-    /// The datacenters in which several servers say that they lead.
+    /// The datacenters in which several servers claim to be the leader.
     pub(crate) ambiguous: Vec<String>,
 }
 
@@ -55,13 +55,13 @@ impl WanStatus {
     }
 }
 
-/// How replication goes, on the leader of a secondary.
+/// The progress of replication, on the leader of a secondary.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus {
     /// When the copy was last known to be complete, or else when this leader began; `None` while it does not replicate.
     pub(crate) confirmed: Option<Instant>,
     pub(crate) success_unix_ms: Option<u64>,
-    /// The last one, with its Unix time in ms.
+    /// The last error, with its Unix time in ms.
     pub(crate) error: Option<(u64, String)>,
     /// This datacenter's own rows that keep replication from starting.
     pub(crate) conflicts: Vec<String>,
@@ -116,7 +116,7 @@ pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus
     wire::reply(context, call, &status.names(&context.facts.config.datacenter))
 }
 
-/// The leader knows how replication goes.
+/// Only the leader knows the progress of replication.
 pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let config = &context.facts.config;

@@ -1,4 +1,4 @@
-//! `?filter=`: boolean expressions over the rows of an answer (Consul's filter language, the grammar of go-bexpr).
+//! `?filter=`: boolean expressions over the rows of a response (Consul's filter language, the grammar of go-bexpr).
 //!
 //! An expression is compiled for the [`Shape`] of an endpoint's rows, so that an unknown selector or an unsuitable
 //! operator is refused before anything is read. It is evaluated on rows as they are sent, so selectors use their JSON
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const LENGTH_MAX: usize = 16 << 10;
 /// Maximum memory in bytes for all patterns of an expression, compiled and while matching.
 const PATTERNS_MAX: usize = 1 << 20;
-/// The least that a compiled pattern or expression counts as, in bytes.
+/// Minimum size in bytes that is accounted for a compiled pattern or expression.
 const SIZE_MIN: usize = 512;
 /// Estimated size of the tree for each byte of an expression.
 const TREE_BYTES: usize = 16;
@@ -30,7 +30,7 @@ const TREE_BYTES: usize = 16;
 pub struct BadFilter(CompileError);
 
 impl BadFilter {
-    /// What is wrong, by itself.
+    /// The cause, without the common prefix.
     pub fn cause(&self) -> String {
         self.0.to_string()
     }

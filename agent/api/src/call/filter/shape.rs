@@ -74,7 +74,7 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
 }
 
 fn unknown(fields: Fields, name: String) -> Unknown {
-    // The text stays as released, without the later addition.
+    // `Retained` is not listed, so that the error text is the same as in earlier releases.
     let known: Vec<&str> = fields.iter().map(|(known, _)| *known).filter(|known| *known != "Retained").collect();
     Unknown::Field { name, known: known.join(", ") }
 }

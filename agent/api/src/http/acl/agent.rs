@@ -1,4 +1,4 @@
-//! `/v1/agent/token/<name>`: gives the agent another token of its own.
+//! `/v1/agent/token/<name>`: replaces one of the agent's own tokens.
 
 use super::require_enabled;
 use crate::call::{Act, Call, Plan, Reply};
@@ -8,7 +8,7 @@ use lictor_base::json::Object;
 use lictor_catalog::model::Secret;
 use lictor_config::AgentToken;
 
-/// Older names that are still taken.
+/// Deprecated names that are still accepted.
 const LEGACY_NAMES: [(&str, AgentToken); 5] = [
     ("acl_agent_master_token", AgentToken::Recovery),
     ("acl_agent_token", AgentToken::Agent),

@@ -1,5 +1,5 @@
-//! What the definition of a token or a role says that it gives: links to policies and roles, and rules that need not be
-//! written.
+//! Parses the grants of a token or a role: links to policies and roles, service and node identities, and templated
+//! policies.
 
 use super::templates;
 use super::{field_error, invalid_request, parse_id};
@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 pub(super) const ALLOWED_CHARACTERS: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
-/// What the grants are of.
+/// What receives the grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grantee {
-    /// `local`: whether it counts in this datacenter only.
+    /// `local`: whether it is valid in this datacenter only.
     Token {
         local: bool,
     },
@@ -38,7 +38,7 @@ impl Grantee {
     }
 }
 
-/// Reads and checks what a definition gives. What is named twice is given once.
+/// Parses and validates the grants in a definition, and drops duplicates.
 pub(super) fn read(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Grants, Reply> {
     let objects = |name| object.objects(name).map_err(field_error(grantee.kind()));
     let policies = objects("Policies")?.into_iter().map(|link| policy(acl, &link, grantee));
@@ -69,7 +69,7 @@ fn deduplicate<T: PartialEq>(mut items: impl Iterator<Item = Result<T, Reply>>) 
     })
 }
 
-/// A link names a row by its id or its name.
+/// The id and the name in a link. Either one identifies its target.
 fn read_link(object: &Object<'_>, grantee: Grantee) -> Result<(String, String), Reply> {
     let text = |name| object.string(name).map_err(field_error(grantee.kind()));
     Ok((text("ID")?, text("Name")?))

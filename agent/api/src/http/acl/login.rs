@@ -1,4 +1,4 @@
-//! `/v1/acl/login` and `/v1/acl/logout`: clients that are known elsewhere get a token, and give it back.
+//! `/v1/acl/login` and `/v1/acl/logout`: exchanges an external identity for a token, and deletes that token.
 
 use super::methods::{fields, interpolate_identity};
 use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
@@ -62,8 +62,8 @@ pub(crate) fn token(
     Ok(Command::Acl(AclCommand::Create(AclRow::Token(Arc::new(token)))))
 }
 
-/// What the binding rules of an auth method make of this identity, all of them together. Roles and policies that are not
-/// there give nothing, nor do names that no service or node can have.
+/// The union of what an auth method's binding rules grant to this identity. Missing roles and policies are skipped,
+/// as are invalid service and node names.
 fn apply_binding_rules(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Grants {
     let mut grants = Grants::default();
     for rule in acl.bindings().filter(|rule| rule.method == method && selector_matches(rule, identity)) {
@@ -91,20 +91,20 @@ fn apply_binding_rules(acl: &Acl, method: &str, identity: &Identity, datacenter:
     grants
 }
 
-/// Adds what is not there yet.
+/// Appends `new` unless it is already present.
 fn push_unique<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
     if let Some(new) = new.filter(|new| !all.contains(new)) {
         all.push(new);
     }
 }
 
-/// Whether a rule is about this login.
+/// Whether a binding rule applies to this identity.
 fn selector_matches(rule: &BindingRule, identity: &Identity) -> bool {
     rule.selector.is_empty()
         || Filter::cached(&rule.selector, fields(identity)).is_ok_and(|selector| selector.keeps(identity))
 }
 
-/// Deletes the token that the client speaks with.
+/// Deletes the caller's token.
 pub fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let Who::Token(accessor) = context.speaker.who else {

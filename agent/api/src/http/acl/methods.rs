@@ -1,4 +1,4 @@
-//! `/v1/acl/auth-method`, `/v1/acl/binding-rule` and their lists: who may log in, and what a login gives.
+//! `/v1/acl/auth-method`, `/v1/acl/binding-rule` and their lists: who may log in, and what a login grants.
 
 use super::tokens::TOKEN_TTL_MIN;
 use super::{
@@ -35,7 +35,7 @@ pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     options::read(context, call, Query::Acl(AclQuery::Method(require_present(name, "auth method name")?.to_owned())))
 }
 
-/// Sets an auth method, whether there is one of this name or not.
+/// Creates or replaces an auth method.
 pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
@@ -92,7 +92,7 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     })
 }
 
-/// The tokens of its logins and its binding rules go with it.
+/// Also deletes the method's binding rules and the tokens of its logins.
 pub fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let key = AclKey::Method(require_present(name, "auth method name")?.to_owned());
@@ -164,7 +164,7 @@ pub fn delete_rule(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, 
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
 }
 
-/// Whether a rule can be followed for any login.
+/// Validates a binding rule against a placeholder identity of its auth method.
 fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
     let invalid = |why: &str| invalid_request(format!("Invalid Binding Rule: {why}"));
     if rule.method.is_empty() {
@@ -221,7 +221,7 @@ fn interpolation_error(bad: &BadText) -> String {
     format!("error interpreting template: {bad}")
 }
 
-/// A name with the variables of an identity in it; `blank` stands for those that are empty.
+/// Substitutes an identity's variables into `text`. Empty ones become `blank`.
 pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str) -> Result<String, BadText> {
     interpolate(text, |expression| {
         let value = identity.variable(expression);

@@ -1,6 +1,6 @@
-//! `/v1/acl/...` and `/v1/agent/token/...`: who may do what. Without access control, all of these endpoints say so.
+//! `/v1/acl/...` and `/v1/agent/token/...`: access control. With ACLs disabled, these endpoints respond with 401.
 //!
-//! Changes are read and checked on the leader, which knows every policy and role that is linked.
+//! Writes are parsed and validated on the leader, which knows every policy and role that they link to.
 
 pub mod agent;
 mod grants;
@@ -25,17 +25,17 @@ use serde_json::Value;
 use std::fmt::Display;
 use uuid::Uuid;
 
-/// Header of answers without the rows that the client may not see.
+/// Marks a response from which ACLs have removed rows.
 pub const FILTERED: &str = "x-consul-results-filtered-by-acls";
-/// Header of refusals: the rule that the client's token lacks, as a policy has it.
+/// On a denial: the rule that the caller's token lacks, in the syntax of a policy.
 pub const MISSING_RULE: &str = "x-lictor-missing-rule";
 
-/// The time that Go's clients send where they mean none.
+/// Go's zero time, which its clients send for an unset timestamp.
 pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
-/// Ids that begin like this are those of what every datacenter has.
+/// The ids of built-in policies and tokens begin with this.
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
 
-/// The refusal of a client that lacks a right.
+/// The response to a caller that lacks a permission.
 pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply {
     let terse = matches!(permission, Permission::ReadTersely(_))
         || right.resource == Resource::Event
@@ -44,7 +44,7 @@ pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply
     Reply::text(403, text).with(MISSING_RULE, right.rule().to_string())
 }
 
-/// The refusal of a client whose token is not valid.
+/// The response to a caller whose token is invalid.
 pub fn stranger(why: Stranger, permission: Permission) -> Reply {
     let status = match (why, permission) {
         (_, Permission::Own) => return Reply::text(403, UNKNOWN_TOKEN),
@@ -54,47 +54,47 @@ pub fn stranger(why: Stranger, permission: Permission) -> Reply {
     Reply::text(status, why.to_string())
 }
 
-/// Refuses a call while access control is off.
+/// Fails with 401 if ACLs are disabled.
 fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
     if context.facts.config.acl.enabled { Ok(()) } else { Err(Reply::text(401, "ACL support disabled")) }
 }
 
-/// As [`require_enabled`], for changes, which are checked on the leader. `Ok(false)`: this is another server, or one that leads but
-/// has not yet made what every datacenter has. Without the feature level, the catalog refuses the change.
+/// As [`require_enabled`], and returns whether this server is the leader and has created the built-in policies and
+/// tokens. Below the feature level of ACLs it does not wait for them: the catalog refuses the write anyway.
 fn is_ready_leader(context: &Context<'_>) -> Result<bool, Reply> {
     require_enabled(context)?;
     let store = &context.view.store;
     Ok(context.view.leading && (store.acl().is_founded() || store.feature_level() < Acl::LEVEL))
 }
 
-/// The body of a request; `kind` is what Consul calls it.
+/// Parses the body of a policy, role, token and so on. `kind` is Consul's name for it in errors.
 fn parse_definition<T: JsonSchema>(call: &Call, kind: &'static str) -> Result<Value, Reply> {
     parse_body_with::<T>(call, |cause| definition_error(kind, cause))
 }
 
-/// What is wrong with a body. It begins as Go's errors do, by which clients of Consul know them.
+/// Makes a decoding error begin like one of Go's, because Consul's clients match on the prefix.
 fn go_error_text(cause: impl Display) -> String {
     let cause = cause.to_string();
     let known = cause == "EOF" || cause.starts_with("json: unknown field");
     if known { cause } else { format!("unexpected input: {cause}") }
 }
 
-/// The error of a definition that cannot be read.
+/// The response to a definition that does not decode.
 fn definition_error(kind: &'static str, cause: impl Display) -> Reply {
     Reply::text(400, format!("{kind} decoding failed: {}", go_error_text(cause)))
 }
 
-/// The error of any other body that cannot be read.
+/// The response to any other body that does not decode.
 fn body_error(cause: &dyn Display) -> Reply {
     Reply::text(400, format!("Failed to decode request body: {}", go_error_text(cause)))
 }
 
-/// The error of a field with a wrong type.
+/// The response to a field of the wrong type.
 fn field_error(kind: &'static str) -> impl Fn(BadField) -> Reply {
     move |bad| definition_error(kind, bad)
 }
 
-/// The error of a definition that cannot be taken.
+/// The response to a request that decodes but is invalid. Consul uses 500 for these.
 fn invalid_request(text: impl Into<String>) -> Reply {
     Reply::text(500, text)
 }
@@ -104,12 +104,12 @@ fn require_present<'t>(text: &'t str, what: &str) -> Result<&'t str, Reply> {
     if text.is_empty() { Err(Reply::text(400, format!("Missing {what}"))) } else { Ok(text) }
 }
 
-/// The id of a row, in the one form that Consul reads.
+/// Parses a UUID in the hyphenated form, the only one that Consul accepts.
 fn parse_id(text: &str) -> Option<Uuid> {
     super::session::id(text)
 }
 
-/// The id in a parameter that a list is restricted to.
+/// The id in a query parameter that filters a list.
 fn id_parameter(call: &Call, name: &str, kind: &'static str) -> Result<Option<Uuid>, Reply> {
     match call.params.get(name) {
         None | Some("") => Ok(None),
@@ -117,7 +117,7 @@ fn id_parameter(call: &Call, name: &str, kind: &'static str) -> Result<Option<Uu
     }
 }
 
-/// The error of a text that is no id.
+/// The response to a malformed id.
 fn invalid_id_error(kind: &'static str) -> Reply {
     invalid_request(format!("failed acl {kind} lookup: index error: UUID must be 36 characters"))
 }

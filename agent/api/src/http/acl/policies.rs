@@ -1,4 +1,4 @@
-//! `/v1/acl/policy` and `/v1/acl/policies`: rules under a name.
+//! `/v1/acl/policy` and `/v1/acl/policies`: named sets of rules.
 
 use super::{
     field_error, invalid_id_error, invalid_request, is_ready_leader, parse_definition, parse_id, require_enabled,
@@ -91,7 +91,7 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
 
 fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
     let invalid = |why: &str| Err(invalid_request(format!("Invalid Policy: {why}")));
-    // The name of what is built in is its own.
+    // The built-in management policy may keep its name.
     if old.is_some_and(|old| old.name == name && old.id == AclPolicy::MANAGEMENT) {
         return Ok(());
     }

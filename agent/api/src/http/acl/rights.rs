@@ -1,4 +1,4 @@
-//! `/v1/internal/acl/authorize` and `/v1/acl/why`: what a token allows and why, without doing it.
+//! `/v1/internal/acl/authorize` and `/v1/acl/why`: tests a token's permissions without using them.
 
 use super::{parse_id, require_enabled};
 use crate::acl::Who;
@@ -90,7 +90,7 @@ pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Answer(wire::reply(context, call, &reason)))
 }
 
-/// The resource and the access that these words mean.
+/// Parses the names of a resource and an access level.
 fn parse_permission(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
     let unknown = || Reply::text(400, format!("Invalid ACL resource requested: {resource:?}"));
     let of = Resource::named(resource).ok_or_else(unknown)?;

@@ -1,4 +1,4 @@
-//! `/v1/acl/role` and `/v1/acl/roles`: what several tokens have in common.
+//! `/v1/acl/role` and `/v1/acl/roles`: named sets of policies and identities that tokens share.
 
 use super::grants::{self, Grantee};
 use super::{

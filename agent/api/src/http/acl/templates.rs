@@ -1,4 +1,4 @@
-//! `/v1/acl/templated-policies` and those below it: rules that need not be written.
+//! `/v1/acl/templated-policies` and those below it: built-in templates from which policies are generated.
 
 use super::{body_error, require_enabled, require_present};
 use crate::call::{Call, Plan, Reply};
@@ -29,7 +29,7 @@ pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     Ok(Plan::Answer(wire::reply(context, call, &WireTemplate::from(template))))
 }
 
-/// The policy that a template comes to.
+/// The policy that a template generates.
 pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));

@@ -1,4 +1,4 @@
-//! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`: what clients prove by their secrets that they may do.
+//! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`: reads and writes tokens.
 
 use super::grants::{self, Grantee};
 use super::{
@@ -24,7 +24,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub(super) const KIND: &str = "Token";
-/// Minimum lifetime of a token that ends.
+/// Minimum lifetime of a token that expires.
 pub(super) const TOKEN_TTL_MIN: Duration = Duration::from_secs(60);
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
@@ -55,7 +55,7 @@ pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     options::read(context, call, Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms }))
 }
 
-/// A token with the policies and roles that it comes to.
+/// A token with its roles and all its effective policies.
 fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
@@ -85,7 +85,7 @@ fn unknown_token() -> Reply {
     Reply::text(403, UNKNOWN_TOKEN)
 }
 
-/// The token that the client speaks with, with its secret.
+/// The caller's token, including its secret.
 pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let Who::Token(accessor) = context.speaker.who else { return Err(unknown_token()) };
@@ -97,7 +97,7 @@ pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Answer(answer::dated(context, Consistency::Default, reply)))
 }
 
-/// Creates a token, or replaces what the one in the path gives.
+/// Creates a token, or updates the one in the path.
 pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
@@ -133,7 +133,7 @@ fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Ac
         expires_ms: expiry(object, context.unix_ms)?,
         ..Token::default()
     };
-    // While a server of an earlier release could not store the spelling, the token is worth more without it.
+    // Servers of an earlier release cannot store the spelling. Dropping it is better than refusing the token.
     if context.view.store.feature_level() < SPELLING_LEVEL {
         return Ok(AclRow::Token(Arc::new(token)));
     }
@@ -143,7 +143,7 @@ fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Ac
     ))
 }
 
-/// The row of a token that was written with these texts. Only those that would be shown differently are stored.
+/// The row of a token, with the client's spelling of its id and times where that differs from the canonical form.
 pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
     /// RFC 3339 allows any number of digits; Go writes at most 35 bytes.
     const TEXT_MAX: usize = 64;
@@ -176,7 +176,7 @@ fn client_chosen_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, R
     Ok(Some(given))
 }
 
-/// When a token ends, as Unix time in ms.
+/// When a token expires, as Unix time in ms.
 fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
     let time = expiration_time(object)?;
     if let Some(negated) = object.get("ExpirationTTL").and_then(Value::as_str).and_then(|text| text.strip_prefix('-'))
@@ -215,7 +215,7 @@ fn parse_expiration(text: &str) -> Result<u64, Reply> {
     wire::read_rfc3339(text).ok_or_else(bad)
 }
 
-/// A token that is there, with what this definition gives. Its secret, its end and where it counts stay.
+/// An existing token with a new description and grants. Its secret, expiry and locality are immutable.
 fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) -> Result<Token, Reply> {
     let accessor = parse_id(text).ok_or_else(|| invalid_request("AccessorID is not a valid UUID"))?;
     let string = |name| object.string(name).map_err(field_error(KIND));
@@ -244,7 +244,7 @@ fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &s
     Ok(Token { description: string("Description")?, grants, ..(**old).clone() })
 }
 
-/// Creates a token that gives what another one gives.
+/// Creates a token with the grants of another.
 pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
@@ -281,7 +281,7 @@ pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Token(accessor))), WriteAnswer::Boolean))
 }
 
-/// The first token, which may do everything.
+/// Creates the bootstrap token, which has all permissions.
 pub fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);

@@ -38,7 +38,7 @@ pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
     read(context, call, MeshQuery::Matches(side, names))
 }
 
-/// Whether one service may connect to another. As in Consul, `default_intention_policy` has no part in it.
+/// Whether one service may connect to another. As in Consul, `default_intention_policy` is ignored.
 pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source, destination) = names(call)?;
     if let Some(other) = call.params.get("source-type").filter(|name| !matches!(*name, "" | "consul")) {
@@ -67,7 +67,7 @@ pub fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     write(context, call, IntentionChange::Delete { source, destination }, WriteAnswer::Boolean)
 }
 
-/// The leader draws the ID.
+/// The leader generates the ID.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;

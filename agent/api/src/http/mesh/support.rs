@@ -1,4 +1,4 @@
-//! What proxies make of a valid entry. Only new writes are judged, never a replay, a restore or replication.
+//! Finds settings of a valid entry that proxies reject or ignore. Only new writes are checked, never a replay, a restore or replication.
 
 use crate::call::Reply;
 use lictor_catalog::mesh::{ConfigEntry, Invalid};

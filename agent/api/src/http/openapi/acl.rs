@@ -1,4 +1,4 @@
-//! The bodies of requests about access control, as [`body`](super::body) has all others.
+//! The bodies of requests about access control. [`body`](super::body) has the others, and explains their use.
 #![expect(dead_code, reason = "types that only describe")]
 
 use super::body::{Returned, Span};

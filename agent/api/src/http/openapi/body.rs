@@ -1,8 +1,8 @@
-//! The bodies of requests as types, and those of answers that are not serialised from a type. The types list the
+//! The bodies of requests as types, and those of responses that are not serialised from a type. The types list the
 //! fields for the API document and for [`fields`](super::fields), which refuses unknown ones where a type has
 //! `deny_unknown_fields`, as Consul does. An optional field may also be `null`.
 //!
-//! A new body also derives `Deserialize` and is parsed by `Object::decode`, as [`SessionRequest`] is. The other types
+//! A new body also derives `Deserialize` and is parsed by `Object::decode`, as [`SessionRequest`] is. Types without it
 //! are never instantiated: their handlers read field by field.
 #![expect(dead_code, reason = "types that only describe")]
 

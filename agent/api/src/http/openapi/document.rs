@@ -22,7 +22,7 @@ pub(crate) fn serve(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     Ok(Plan::Answer(Reply::json(Bytes::clone(made))))
 }
 
-/// The schema of a request may have fewer required fields than that of an answer, so each kind has its own generator.
+/// The schema of a request may have fewer required fields than that of a response, so each kind has its own generator.
 struct Schemas {
     read: SchemaGenerator,
     written: SchemaGenerator,

@@ -17,7 +17,7 @@ struct BodySchema {
     named: Map<String, Value>,
 }
 
-/// The bodies that were read so far, by the names of their types: an agent reads few of them, and a schema is large.
+/// Schemas by name, generated on first use: they are large, and most agents need few of them.
 static SCHEMAS: Mutex<BTreeMap<Cow<'static, str>, Arc<BodySchema>>> = Mutex::new(BTreeMap::new());
 
 impl BodySchema {

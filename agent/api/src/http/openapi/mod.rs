@@ -1,6 +1,6 @@
 //! `/v1/openapi.json`: the OpenAPI 3.1 description of the API, generated from the table of routes that serves it.
 //!
-//! Each route describes its purpose, parameters and answers ([`Doc`]). The parameters are defined in [`param`]. Answers
+//! Each route describes its purpose, parameters and responses ([`Doc`]). The parameters are defined in [`param`]. Responses
 //! are described by the types that are serialised, and requests by the types in [`body`].
 //! [`fields`] refuses requests with unknown fields.
 //!
@@ -30,7 +30,7 @@ pub struct Doc {
     pub body: Option<Content>,
     /// Whether the body is required.
     pub body_required: bool,
-    /// The possible bodies of an answer: several if a parameter or header chooses, none if there is no body.
+    /// The possible bodies of a response: several if a parameter or header chooses, none if there is no body.
     pub answers: &'static [Content],
     /// Other statuses of this operation, and their meaning.
     pub others: &'static [Other],
@@ -47,7 +47,7 @@ pub enum Content {
 /// Makes the schema of a type.
 pub type Make = fn(&mut SchemaGenerator) -> Schema;
 
-/// An answer that is not 200.
+/// A response that is not 200.
 #[derive(Clone, Copy, Debug)]
 pub struct Other {
     pub status: u16,
@@ -69,12 +69,12 @@ pub const fn json<T: JsonSchema>() -> Content {
     Content::Json(SchemaGenerator::subschema_for::<T>)
 }
 
-/// An answer with this type.
+/// A response with this type.
 pub const fn one<T: JsonSchema>() -> &'static [Content] {
     const { &[json::<T>()] }
 }
 
-/// An answer with a list of this type.
+/// A response with a list of this type.
 pub const fn list<T: JsonSchema>() -> &'static [Content] {
     one::<Vec<T>>()
 }

@@ -164,7 +164,7 @@ pub const HERE: &[Param] = &[DC, DATACENTER];
 pub const ANYONE: &[Param] = &[DC, DATACENTER, STALE];
 /// How fresh a backup must be.
 pub const BACKUP: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE];
-/// How fresh an answer must be.
+/// How fresh a response must be.
 pub const FRESH: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
 pub const BLOCK: &[Param] = &[INDEX, WAIT];

@@ -1,4 +1,4 @@
-//! Finds the route of a call, or the answer that Consul gives instead.
+//! Finds the route of a request, or the response that Consul gives instead.
 
 use super::ROUTES;
 use crate::call::{Call, Method, Params, Plan, Reply};
@@ -19,16 +19,16 @@ const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
     ("x-consul-partition", "header: \"X-Consul-Partition\"", "Partitions"),
 ];
 
-/// The result of looking up a call.
+/// The result of looking up a request.
 #[derive(Debug)]
 pub enum Found<'c> {
     /// A handler, with the decoded id in the path.
     Route(&'static Route, Cow<'c, str>),
-    /// An answer that needs no handler.
+    /// A response that needs no handler.
     Answer(Reply),
 }
 
-/// Finds the most specific route for a call, or the answer that Consul gives instead.
+/// Finds the most specific route for a request, or the response that Consul gives instead.
 pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     let path = call.path.as_str();
     let Some(decoded) = decode(path) else {
@@ -75,7 +75,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     }
 }
 
-/// What to do with a call: finds its route and asks the handler.
+/// Finds the route of a request, and runs its handler.
 pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
     match find(context.facts, call) {
         Found::Answer(reply) => Plan::Answer(reply),
@@ -103,7 +103,7 @@ fn is_blocked(prefixes: &[String], path: &str) -> bool {
     })
 }
 
-/// Whether the client may change anything. A call from another agent was already checked there; a unix socket is
+/// Whether the client may change anything. A request from another agent was already checked there; a unix socket is
 /// protected by the permissions of its file.
 fn may_write(facts: &Facts, call: &Call) -> bool {
     let allowed = &facts.config.http_config.write_from;
@@ -114,7 +114,7 @@ fn may_write(facts: &Facts, call: &Call) -> bool {
     call.source.is_none_or(|source| allowed.iter().any(|network| network.contains(&source.to_canonical())))
 }
 
-/// The kind of body that a call may have, known before the body is read.
+/// The kind of body that a request may have, known before the body is read.
 pub fn body(method: Method, path: &str) -> Body {
     best_match(path)
         .and_then(|(pattern, _)| candidates(path).find(|route| route.pattern == pattern && route.method == method))

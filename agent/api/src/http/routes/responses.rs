@@ -4,7 +4,7 @@ use crate::http::agent::health::Fare;
 use crate::http::openapi::{Content, Other, TEXT, json, list, one, shape, words};
 use crate::http::wire::WireTxn;
 
-/// The answer to most writes.
+/// The response to most writes.
 pub(super) const TRUE: &[Content] = one::<bool>();
 pub(super) const EMPTY_LIST: &[Content] = list::<()>();
 pub(super) const NOT_FOUND: Other = words(404, "Not found.");

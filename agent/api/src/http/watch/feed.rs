@@ -1,6 +1,6 @@
-//! What the client of a stream has received, and so which events it must get next.
+//! Tracks what the client of a stream has received, and computes the events that it must get next.
 //!
-//! For each row, the feed stores a hash and the number of the event that sent it. Every new answer is compared with
+//! For each row, the feed stores a hash and the number of the event that sent it. Every new response is compared with
 //! those. After a client was cut off at some event, rows that were sent later count as unknown and are sent again. The
 //! feed stores no rows and no events: its size depends on the keys.
 
@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::hash::{BuildHasher as _, RandomState};
 
-/// Maximum number of deletions that are remembered for clients that resume; a client that missed more begins anew.
+/// Maximum number of deletions that are remembered for clients that resume; a client that missed more starts over.
 const DELETIONS_MAX: usize = 1024;
 /// Number of rows that may change at once. If more do, and more than half of all, a snapshot is sent instead.
 const CHANGES_MAX: usize = 128;
 
-/// An answer whose rows do not have their shape.
+/// A response that does not have the layout that its watch expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the answer is not what this endpoint gives")]
 pub struct Strange;
@@ -40,7 +40,7 @@ struct Row {
     known: ClientState,
     /// Number of the event that sent it.
     number: u64,
-    /// The hash of the name of its service, if it is one of all instances: a partial answer speaks only of some services.
+    /// In the watch `instances`, the hash of the row's service name: a partial response covers only some services.
     service: Option<u64>,
 }
 
@@ -73,7 +73,7 @@ struct WatchState {
     rows: BTreeMap<String, Row>,
 }
 
-/// See the module documentation.
+/// The state of one stream.
 #[derive(Debug)]
 pub struct Feed {
     stream: u64,
@@ -135,13 +135,13 @@ impl Feed {
         true
     }
 
-    /// The events that an answer to this watch causes; empty if nothing has changed.
+    /// The events that a response to this watch causes; empty if nothing has changed.
     ///
     /// # Errors
     /// [`Strange`]; no event was made.
     pub fn answered(&mut self, watch: usize, reply: &Reply) -> Result<String, Strange> {
         let Some(state) = self.watches.get_mut(watch) else { return Ok(String::new()) };
-        // The answer for a key or prefix that does not exist.
+        // The response for a key or prefix that does not exist.
         let body: &[u8] = if reply.status == 404 { b"[]" } else { &reply.body };
         let rows = rows(state.watch.shape, body).ok_or(Strange)?;
         let mut out = String::new();
@@ -313,7 +313,7 @@ fn key(shape: Shape, row: &str) -> Option<String> {
     }
 }
 
-/// The fields by which rows are told apart; no kind of row has all of them.
+/// The fields that identify a row; no kind of row has all of them.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct KeyFields<'a> {

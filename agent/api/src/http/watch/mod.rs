@@ -16,10 +16,10 @@
 //! | `members` | `agent/members` | name |
 //! | `state` | `status/servers` | field; its row is the value |
 //!
-//! What `instances` and `changes` show may change many times a second: they are told at most twice a second, large
+//! What `instances` and `changes` show may change many times a second: they are sent at most twice a second, large
 //! ones less often.
-//! `members`, `state` and `troubles` are looked at once a second. With `stale`, all of these begin with what any server knows, and go on
-//! with what the leader says, while there is one.
+//! `members`, `state` and `troubles` are polled once a second. With `stale`, all of these begin with any server's
+//! state, and continue with the leader's while there is one.
 //!
 //! In the name of a node, `%` and `/` are written `%25` and `%2F` if something follows the name, so that keys are
 //! unambiguous. `passing`, `tag`, `node-meta`, `near`, `filter`, `dc`, `datacenter`, `stale`, `consistent`,
@@ -187,7 +187,7 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str) -> Resul
     let local = super::wan::is_federated(context).then(|| super::options::without_datacenter(&read));
     match plan(context, local.as_ref().unwrap_or(&read)) {
         Plan::Read(_) => Ok(Watch { name, shape, read }),
-        // What does not block is looked at again and again.
+        // Endpoints without blocking queries are polled.
         Plan::Answer(Reply { status: 200, .. }) | Plan::Leader if shape.is_polled() => Ok(Watch { name, shape, read }),
         Plan::Answer(Reply { status, body, .. }) => {
             let why =

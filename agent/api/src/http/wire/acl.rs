@@ -68,7 +68,7 @@ pub(in crate::http) struct WirePolicyListed<'a> {
     modify_index: u64,
 }
 
-/// Proves to clients that a row is as it was.
+/// A content hash, by which clients detect changes.
 fn hash(content: &impl Serialize) -> String {
     let bytes = go::to_vec(content, false, ROW);
     STANDARD.encode(digest(&String::from_utf8_lossy(&bytes)))
@@ -477,7 +477,7 @@ fn or_null<T>(all: Vec<T>) -> Option<Vec<T>> {
 }
 
 impl<'a> WireExpanded<'a> {
-    /// The token and roles with their links, and the policies that they come to.
+    /// The token and roles with their links, and their effective policies.
     pub(in crate::http) fn of(
         token: &'a Linked,
         roles: &'a [Linked],

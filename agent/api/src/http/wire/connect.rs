@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Agents have these answers cached, like Consul's, so they are always a hit.
+/// Agents have these responses cached, like Consul's, so they are always a hit.
 const KEPT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 /// The roots, or the settings of the CA.

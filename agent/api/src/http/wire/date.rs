@@ -15,7 +15,7 @@ pub fn rfc3339(unix_ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// The Unix time in ms of a text in RFC 3339; `None` if it is none, or before 1970.
+/// The Unix time in ms of a text in RFC 3339; `None` if it is invalid, or before 1970.
 pub fn read_rfc3339(text: &str) -> Option<u64> {
     let date = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     u64::try_from(date.unix_timestamp_nanos() / 1_000_000).ok()

@@ -32,7 +32,7 @@ pub(super) fn deflate(text: &[u8]) -> Deflated {
     Deflated { bytes: Bytes::copy_from_slice(encoder.get_ref()), checksum }
 }
 
-/// Encodes what stands around and between the pieces of a body that are encoded already. Calls follow the body's order.
+/// Encodes the text around and between the already encoded pieces of a body. Calls follow the body's order.
 pub(super) struct Framing {
     /// `None` for a plain body.
     checksum: Option<Crc>,

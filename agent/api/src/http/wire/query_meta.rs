@@ -1,4 +1,4 @@
-//! Metadata that some answers have in their body as well as in the headers.
+//! Metadata that some responses have in their body as well as in the headers.
 
 use super::shown;
 use schemars::JsonSchema;

@@ -66,7 +66,7 @@ struct WireServiceCheck<'a> {
     namespace: &'a str,
 }
 
-/// No checks are `null`, not `[]`, because clients compare the answer.
+/// No checks are `null`, not `[]`, because clients compare the response.
 fn or_null<S: Serializer>(checks: &[&ServiceCheck], serializer: S) -> Result<S::Ok, S::Error> {
     if checks.is_empty() {
         return serializer.serialize_none();

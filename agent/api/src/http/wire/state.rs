@@ -1,4 +1,4 @@
-//! How things stand: instances with the reasons for their status, and what has changed.
+//! Instances with the reasons for their status, and entries of the journal.
 
 use super::date::rfc3339;
 use super::{Each, Encoded, go};
@@ -176,7 +176,7 @@ impl<'a> From<&'a JournalEntry> for WireChange<'a> {
     }
 }
 
-/// The word for how a server is, and by how many entries it is behind.
+/// The name of a server's state, and by how many entries it is behind.
 pub(in crate::http) const fn server_state(state: ServerState) -> (&'static str, u64) {
     match state {
         ServerState::Leads => ("leads", 0),

@@ -55,7 +55,7 @@ const fn empty_entry(key: &str) -> KvEntry<'_> {
     KvEntry { key, value: &[], flags: 0, session: None, lock_index: 0, create_index: Index(0), modify_index: Index(0) }
 }
 
-/// The answer to a transaction: 200 with rows, or 409 with all failures.
+/// The response to a transaction: 200 with rows, or 409 with all failures.
 pub fn transaction(result: &TxnResult, pretty: bool, datacenter: &str) -> Encoded {
     match result {
         Ok(rows) => {

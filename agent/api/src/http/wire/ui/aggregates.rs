@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How it is known that a service is a client of another: its proxy was registered so, or it asks for it.
+/// How a dependency between services is known: from the upstreams of a proxy, or from observed lookups.
 const SOURCE_REGISTRATION: &str = "proxy-registration";
 const SOURCE_OBSERVED: &str = "asked-for";
 
@@ -34,7 +34,7 @@ struct Aggregate<'a> {
     gateways: BTreeSet<String>,
     /// The services that it or its proxies are configured as clients of, by folded name.
     upstreams: BTreeSet<String>,
-    /// The services that it was seen to ask for, by folded name.
+    /// The services that it was seen to look up, by folded name.
     asks: BTreeSet<&'a str>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> Aggregates<'a> {
         }
     }
 
-    /// Adds which services ask for which.
+    /// Adds which services look up which.
     pub(super) fn add_lookups(&mut self, pairs: impl Iterator<Item = &'a (ServiceName, Arc<str>)>) {
         for (asker, asked) in pairs {
             if let Some(aggregate) = self.0.get_mut(&*folded(asker)) {
@@ -99,7 +99,7 @@ impl<'a> Aggregates<'a> {
     }
 
     /// `internal/ui/service-topology`. A service is a client of those in the registration of its proxies, and of those
-    /// that it asks for.
+    /// that it looks up.
     pub(super) fn topology<'s>(&'s self, service: &str, gateway: bool, mesh: &'s query::Summary) -> Topology<'s> {
         let key = &*folded(service);
         let own = self.0.get(key);
