@@ -107,7 +107,7 @@ fn checks(
         .collect();
     let legacy = legacy.unwrap_or_default();
     if legacy.iter().any(|id| !node_checks.iter().any(|named| **named == **id)) {
-        service_checks.extend(legacy.into_iter().map(|id| ServiceCheck::legacy(id.into())));
+        service_checks.extend(legacy.into_iter().map(|id| ServiceCheck::older(id.into())));
     }
     (node_checks, service_checks)
 }

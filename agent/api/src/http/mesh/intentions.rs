@@ -58,7 +58,7 @@ pub fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source_name, destination_name) = names(call)?;
     let body: Intention = document(call).map_err(crate::http::decode_error)?;
-    let intention = Intention { source_name, destination_name, ..written(body).map_err(invalid)? };
+    let intention = Intention { source_name, destination_name, ..writable_fields(body).map_err(invalid)? };
     write(context, call, IntentionChange::Put(Box::new(intention)), WriteAnswer::Boolean)
 }
 
@@ -124,7 +124,7 @@ fn writable_fields(body: Intention) -> Result<Intention, &'static str> {
 fn with_timestamps(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
     body.validate_with_id().map_err(invalid)?;
     let now = wire::rfc3339(context.unix_ms);
-    Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..written(body).map_err(invalid)? }))
+    Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..writable_fields(body).map_err(invalid)? }))
 }
 
 fn canonical(id: &str) -> Option<String> {

@@ -154,7 +154,7 @@ pub(super) const ROUTES: &[Route] = &[
     .or(&[ACL_DISABLED]),
     Route {
         method: Method::Post,
-        ..put("/v1/internal/acl/authorize", Filtered, Body::Json, acl::rights::authorize)
+        ..agent_put("/v1/internal/acl/authorize", Filtered, Body::Json, acl::rights::authorize)
             .says("Whether the client's token allows each of these", &[], list::<acl::rights::Decision>())
             .reads(json::<Vec<Wish>>())
             .or(&[ACL_DISABLED])

@@ -155,7 +155,7 @@ pub(super) const SERVICES: &[Route] = &[
     ),
     Route {
         method: Method::Post,
-        ..put("/v1/agent/connect/authorize", Filtered, Body::Json, connect::authorize)
+        ..agent_put("/v1/agent/connect/authorize", Filtered, Body::Json, connect::authorize)
             .says("Whether a client may connect to a service", &[], one::<connect::Verdict>())
             .reads(json::<body::Connection>())
     },
