@@ -157,14 +157,12 @@ impl Feed {
         }
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()
-            .filter(|(key, row)| state.rows.get(*key).is_none_or(|known| known.known != fingerprint(row)))
+            .filter(|(key, row)| state.rows.get(*key).is_none_or(|previous| previous.known != fingerprint(row)))
             .collect();
         let deleted: Vec<&String> = state
             .rows
             .iter()
-            .filter(|(_, row)| {
-                covered_services.as_ref().is_none_or(|covered_services| covered_services.contains(&row.service))
-            })
+            .filter(|(_, row)| covered_services.as_ref().is_none_or(|services| services.contains(&row.service)))
             .filter(|(key, row)| row.known != ClientState::Deleted && !rows.contains_key(*key))
             .map(|(key, _)| key)
             .collect();
@@ -177,15 +175,9 @@ impl Feed {
         if let Some(reason) = reason {
             self.last += 1;
             let text = String::from_utf8_lossy(body);
-            write_event(
-                &mut out,
-                Position { stream: self.stream, number: self.last },
-                "snapshot",
-                &state.watch.name,
-                |data| {
-                    let _ = write!(data, ",\"Reason\":\"{}\",\"Rows\":{}", reason.as_str(), text.trim_end());
-                },
-            );
+            let position = Position { stream: self.stream, number: self.last };
+            let fields = format!("\"Reason\":\"{}\",\"Rows\":{}", reason.as_str(), text.trim_end());
+            write_event(&mut out, position, "snapshot", &state.watch.name, &fields);
             state.snapshot = Ok(self.last);
             let number = self.last;
             state.rows = rows.iter().map(|(key, row)| (key.clone(), sent(row, number))).collect();
@@ -195,29 +187,17 @@ impl Feed {
         let deleted: Vec<String> = deleted.into_iter().cloned().collect();
         for key in deleted {
             self.last += 1;
-            write_event(
-                &mut out,
-                Position { stream: self.stream, number: self.last },
-                "delete",
-                &state.watch.name,
-                |data| {
-                    let _ = write!(data, ",\"Key\":{}", quoted(&key));
-                },
-            );
+            let position = Position { stream: self.stream, number: self.last };
+            let fields = format!("\"Key\":{}", quoted(&key));
+            write_event(&mut out, position, "delete", &state.watch.name, &fields);
             state.rows.insert(key.clone(), Row { known: ClientState::Deleted, number: self.last, service: None });
             self.deleted.push_back((self.last, watch, key));
         }
         for (key, row) in changed {
             self.last += 1;
-            write_event(
-                &mut out,
-                Position { stream: self.stream, number: self.last },
-                "set",
-                &state.watch.name,
-                |data| {
-                    let _ = write!(data, ",\"Key\":{},\"Row\":{}", quoted(key), row.get());
-                },
-            );
+            let position = Position { stream: self.stream, number: self.last };
+            let fields = format!("\"Key\":{},\"Row\":{}", quoted(key), row.get());
+            write_event(&mut out, position, "set", &state.watch.name, &fields);
             state.rows.insert(key.clone(), sent(row, self.last));
         }
         self.trim_deletions();
@@ -238,17 +218,9 @@ impl Feed {
     }
 }
 
-/// Writes one event. Each line of indented JSON becomes a line of the data.
-fn write_event(
-    out: &mut String,
-    Position { stream, number }: Position,
-    kind: &str,
-    watch: &str,
-    rest: impl FnOnce(&mut String),
-) {
-    let mut data = format!("{{\"Watch\":{}", quoted(watch));
-    rest(&mut data);
-    data.push('}');
+/// Writes one event, with these JSON fields after `Watch`. Each line of indented JSON becomes a line of the data.
+fn write_event(out: &mut String, Position { stream, number }: Position, kind: &str, watch: &str, fields: &str) {
+    let data = format!("{{\"Watch\":{},{fields}}}", quoted(watch));
     let _ = writeln!(out, "id: {stream:016x}-{number}\nevent: {kind}");
     for line in data.lines() {
         let _ = writeln!(out, "data: {line}");
