@@ -1,6 +1,6 @@
-//! `/v1/operator/keyring`: the keys of gossip, which can be changed while all agents run.
+//! `/v1/operator/keyring`: lists and rotates the gossip keys of a running cluster.
 
-use super::handler::body;
+use super::handler::parse_body;
 use super::openapi::body::GossipKey;
 use super::{Context, options, wan, wire};
 use crate::call::{Act, Call, Method, Plan, Reply, WanTopic};
@@ -14,14 +14,14 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// What Consul calls the servers of all datacenters.
+/// Consul's name for the gossip pool of the servers of all datacenters.
 const WAN: &str = "WAN";
 
 /// The keys of the servers or of all members of a datacenter, with how many have them.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Keyring")]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Ring {
+pub(super) struct Keyring {
     /// Whether these are the keys for other datacenters. They are the same, on servers alone.
     #[serde(rename = "WAN")]
     wan: bool,
@@ -36,7 +36,7 @@ pub fn list(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Repl
     change(context, call, rest)
 }
 
-/// Lists the keys (GET), installs one (POST), seals with it (PUT), or removes it (DELETE).
+/// Lists the keys (GET), installs one (POST), makes it the primary key (PUT), or removes it (DELETE).
 pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if wan::is_federated(context) && !call.params.has("local-only") {
         return Ok(wan::topic(WanTopic::Keys));
@@ -45,7 +45,7 @@ pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     Ok(Plan::Act(Act::Keys(order(call, std::slice::from_ref(&context.facts.config.datacenter))?)))
 }
 
-/// What a call asks the members of these datacenters to do.
+/// Parses the key operation of a request. `datacenters` only appear in error texts.
 pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Reply> {
     relay_factor(call)?;
     if call.method == Method::Get {
@@ -54,12 +54,12 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
     }
-    let value = body::<GossipKey>(call)?;
-    let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::undecodable)?;
+    let value = parse_body::<GossipKey>(call)?;
+    let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::decode_error)?;
     let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
-        let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", place(&error));
+        let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", error_offset(&error));
         let pools = std::iter::once(WAN.to_owned()).chain(datacenters.iter().map(|datacenter| lan(datacenter)));
-        failed(&pools.map(problem).collect::<Vec<_>>())
+        error_reply(&pools.map(problem).collect::<Vec<_>>())
     })?;
     Ok(match call.method {
         Method::Post => KeyOrder::Install(key),
@@ -68,10 +68,10 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
     })
 }
 
-/// Where Go finds the mistake.
-const fn place(error: &DecodeError) -> usize {
+/// The offset that Go reports for invalid base64.
+const fn error_offset(error: &DecodeError) -> usize {
     match *error {
-        DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol { offset: place, .. } => place,
+        DecodeError::InvalidByte(offset, _) | DecodeError::InvalidLastSymbol { offset, .. } => offset,
         DecodeError::InvalidLength(length) => length / 4 * 4,
         DecodeError::InvalidPadding => 0,
     }
@@ -88,17 +88,17 @@ fn relay_factor(call: &Call) -> Result<(), Reply> {
     }
 }
 
-/// What Consul calls the members of a datacenter.
+/// Consul's name for the gossip pool of one datacenter.
 fn lan(datacenter: &str) -> String {
     format!("{datacenter} (LAN)")
 }
 
-fn failed(problems: &[String]) -> Reply {
-    let lines: String = problems.iter().map(|problem| format!("\n\t* {problem}")).collect();
-    Reply::text(500, format!("{} errors occurred:{lines}\n\n", problems.len()))
+fn error_reply(errors: &[String]) -> Reply {
+    let lines: String = errors.iter().map(|problem| format!("\n\t* {problem}")).collect();
+    Reply::text(500, format!("{} errors occurred:{lines}\n\n", errors.len()))
 }
 
-/// What the members of one datacenter said to an order, or why it could not be asked.
+/// The results of a key operation at the members of one datacenter, or why it could not be reached.
 pub(crate) struct Pool {
     pub(crate) datacenter: String,
     pub(crate) holders: Result<Vec<Holder>, String>,
@@ -110,16 +110,16 @@ impl Pool {
     }
 }
 
-/// The answer to an order: the keys of a list, nothing, or who did not do it.
+/// The response to a key operation: the keys if `listed`, an empty body otherwise, or the members that failed.
 pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let own = Pool { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
     of_datacenters(&[own], listed, facts, call)
 }
 
-/// As [`told`]. A list leaves out the datacenters that could not be asked, and names them in a header.
+/// As [`told`]. A list leaves out the datacenters that could not be reached, and names them in a header.
 pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: &Call) -> Reply {
-    let asked = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
-    let servers = asked.clone().flat_map(|(datacenter, holders)| {
+    let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
+    let servers = reached.clone().flat_map(|(datacenter, holders)| {
         let in_wan =
             move |holder: &Holder| Holder { name: format!("{}.{datacenter}", holder.name).into(), ..holder.clone() };
         holders.iter().filter(|holder| holder.is_server).map(in_wan)
@@ -128,15 +128,15 @@ pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: 
     let has_wan = !call.params.has("local-only") && (!facts.config.server || facts.config.ports.serf_wan.is_some());
     let wan = has_wan.then_some((true, facts.config.datacenter.as_str(), &servers));
     let rings: Vec<_> =
-        wan.into_iter().chain(asked.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
-    let mut problems: Vec<_> =
-        rings.iter().flat_map(|(wan, datacenter, holders)| refusals(*wan, datacenter, holders)).collect();
+        wan.into_iter().chain(reached.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
+    let mut errors: Vec<_> =
+        rings.iter().flat_map(|(wan, datacenter, holders)| member_errors(*wan, datacenter, holders)).collect();
     let missing = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().err()?)));
-    problems.extend(
+    errors.extend(
         missing.clone().filter(|_| !listed).map(|(datacenter, why)| format!("{} error: {why}", lan(datacenter))),
     );
-    if !problems.is_empty() {
-        return failed(&problems);
+    if !errors.is_empty() {
+        return error_reply(&errors);
     }
     if !listed {
         return Reply::empty(200);
@@ -146,7 +146,7 @@ pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: 
     wan::with_missing(reply, missing.map(|(datacenter, _)| datacenter))
 }
 
-fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
+fn member_errors(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
     let mut lines: Vec<_> =
         holders.iter().filter_map(|holder| Some(format!("{}: {}", holder.name, holder.keys.as_ref().err()?))).collect();
     if !lines.is_empty() {
@@ -156,15 +156,15 @@ fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
     lines
 }
 
-fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Ring {
+fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Keyring {
     let mut keys = BTreeMap::new();
     let mut primary_keys = BTreeMap::new();
-    for (place, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
+    for (offset, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
         let name = STANDARD.encode(key.reveal());
-        if place == 0 {
+        if offset == 0 {
             *primary_keys.entry(name.clone()).or_default() += 1;
         }
         *keys.entry(name).or_default() += 1;
     }
-    Ring { wan, datacenter: datacenter.to_owned(), segment: "", keys, primary_keys, num_nodes: holders.len() }
+    Keyring { wan, datacenter: datacenter.to_owned(), segment: "", keys, primary_keys, num_nodes: holders.len() }
 }

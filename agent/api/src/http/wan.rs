@@ -26,14 +26,14 @@ const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default)]
 pub struct WanStatus {
     pub view: Arc<WanView>,
-    /// The nearest first, each with the reason if it is unreachable.
+    /// The other datacenters, nearest first, each with the reason if it is unreachable.
     pub datacenters: Vec<(String, Option<String>)>,
     pub replication: ReplicationStatus,
     /// Only the leader of a primary has them.
     pub(crate) secondaries: Vec<SecondaryStatus>,
     /// Whether `primary_datacenter` is set.
     pub(crate) names_primary: bool,
-    /// The datacenters in which several servers say that they lead.
+    /// The datacenters in which several servers claim to be the leader.
     pub(crate) ambiguous: Vec<String>,
 }
 
@@ -55,13 +55,13 @@ impl WanStatus {
     }
 }
 
-/// How replication goes, on the leader of a secondary.
+/// The progress of replication, on the leader of a secondary.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus {
     /// When the copy was last known to be complete, or else when this leader began; `None` while it does not replicate.
     pub(crate) confirmed: Option<Instant>,
     pub(crate) success_unix_ms: Option<u64>,
-    /// The last one, with its Unix time in ms.
+    /// The last error, with its Unix time in ms.
     pub(crate) error: Option<(u64, String)>,
     /// This datacenter's own rows that keep replication from starting.
     pub(crate) conflicts: Vec<String>,
@@ -116,21 +116,21 @@ pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus
     wire::reply(context, call, &status.names(&context.facts.config.datacenter))
 }
 
-/// The leader knows how replication goes.
+/// Only the leader knows the progress of replication.
 pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let config = &context.facts.config;
     let is_secondary = primary(config, &context.view.store) != config.datacenter;
-    let needs_leader = is_secondary || (is_federated(context) && is_own_route(call) && context.view.leader.is_some());
-    Ok(match needs_leader {
-        false => Plan::Answer(replication_status(context, call, &WanStatus::default())),
-        true if context.view.leading => topic(WanTopic::Replication),
-        true => Plan::Leader,
-    })
+    let needs_leader =
+        is_secondary || (is_federated(context) && is_operator_route(call) && context.view.leader.is_some());
+    if !needs_leader {
+        return Ok(Plan::Answer(replication_status(context, call, &WanStatus::default())));
+    }
+    Ok(if context.view.leading { topic(WanTopic::Replication) } else { Plan::Leader })
 }
 
 /// Whether it is not Consul's `/v1/acl/replication`, which needs no token.
-fn is_own_route(call: &Call) -> bool {
+fn is_operator_route(call: &Call) -> bool {
     call.path.starts_with("/v1/operator/")
 }
 
@@ -195,11 +195,11 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
     let ReplicationStatus { confirmed, success_unix_ms, error, conflicts, returned, .. } = &status.replication;
     let copy = context.view.store.replication();
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
-    let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::NEVER.to_owned(), wire::rfc3339);
+    let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::ZERO_TIME.to_owned(), wire::rfc3339);
     let enabled = confirmed.is_some();
-    let is_own_route = is_own_route(call);
+    let is_operator_route = is_operator_route(call);
     // Conflicts name policies and tokens.
-    let may_read = is_own_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
+    let may_read = is_operator_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
     let shown = Replication {
         enabled,
         running: enabled && copy.is_some(),
@@ -215,10 +215,11 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
             .replication
             .lag(context.now)
             .map(|lag| lag.as_secs())
-            .filter(|lag| is_own_route || *lag > 0),
+            .filter(|lag| is_operator_route || *lag > 0),
         returned_tokens: Some(returned.len()).filter(|count| *count > 0),
-        configured_primary: (is_own_route && status.names_primary).then_some(&context.facts.config.primary_datacenter),
-        secondaries: if is_own_route { &status.secondaries } else { &[] },
+        configured_primary: (is_operator_route && status.names_primary)
+            .then_some(&context.facts.config.primary_datacenter),
+        secondaries: if is_operator_route { &status.secondaries } else { &[] },
         conflicts: if may_read { conflicts } else { &[] },
     };
     wire::reply(context, call, &shown)

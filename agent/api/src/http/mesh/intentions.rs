@@ -38,7 +38,7 @@ pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
     read(context, call, MeshQuery::Matches(side, names))
 }
 
-/// Whether one service may connect to another. As in Consul, `default_intention_policy` has no part in it.
+/// Whether one service may connect to another. As in Consul, `default_intention_policy` is ignored.
 pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source, destination) = names(call)?;
     if let Some(other) = call.params.get("source-type").filter(|name| !matches!(*name, "" | "consul")) {
@@ -57,8 +57,8 @@ pub fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source_name, destination_name) = names(call)?;
-    let body: Intention = document(call).map_err(crate::http::undecodable)?;
-    let intention = Intention { source_name, destination_name, ..written(body).map_err(invalid)? };
+    let body: Intention = document(call).map_err(crate::http::decode_error)?;
+    let intention = Intention { source_name, destination_name, ..writable_fields(body).map_err(invalid)? };
     write(context, call, IntentionChange::Put(Box::new(intention)), WriteAnswer::Boolean)
 }
 
@@ -67,7 +67,7 @@ pub fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     write(context, call, IntentionChange::Delete { source, destination }, WriteAnswer::Boolean)
 }
 
-/// The leader draws the ID.
+/// The leader generates the ID.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;
@@ -78,7 +78,7 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
         // As in Consul, where no rule can permit a write without a destination.
         return Err(Reply::text(403, "Permission denied"));
     }
-    write(context, call, IntentionChange::Create(dated(context, body, String::new())?), WriteAnswer::Id)
+    write(context, call, IntentionChange::Create(with_timestamps(context, body, String::new())?), WriteAnswer::Id)
 }
 
 pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
@@ -88,8 +88,8 @@ pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, R
 
 pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let id = written_id(id)?;
-    let body = document(call).map_err(crate::http::undecodable)?;
-    write(context, call, IntentionChange::Update(dated(context, body, id)?), WriteAnswer::Id)
+    let body = document(call).map_err(crate::http::decode_error)?;
+    write(context, call, IntentionChange::Update(with_timestamps(context, body, id)?), WriteAnswer::Id)
 }
 
 pub fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
@@ -113,7 +113,7 @@ fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: Wr
 }
 
 /// The fields of a body that a client can write. What would narrow the intention is refused rather than dropped.
-fn written(body: Intention) -> Result<Intention, &'static str> {
+fn writable_fields(body: Intention) -> Result<Intention, &'static str> {
     if body.jwt.is_some() || !body.source_peer.is_empty() {
         return Err("JWT and SourcePeer cannot be set on a single intention; write a service-intentions config entry");
     }
@@ -121,10 +121,10 @@ fn written(body: Intention) -> Result<Intention, &'static str> {
 }
 
 /// An intention that is written by ID.
-fn dated(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
+fn with_timestamps(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
     body.validate_with_id().map_err(invalid)?;
     let now = wire::rfc3339(context.unix_ms);
-    Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..written(body).map_err(invalid)? }))
+    Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..writable_fields(body).map_err(invalid)? }))
 }
 
 fn canonical(id: &str) -> Option<String> {

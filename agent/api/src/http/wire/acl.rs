@@ -68,7 +68,7 @@ pub(in crate::http) struct WirePolicyListed<'a> {
     modify_index: u64,
 }
 
-/// Proves to clients that a row is as it was.
+/// A content hash, by which clients detect changes.
 fn hash(content: &impl Serialize) -> String {
     let bytes = go::to_vec(content, false, ROW);
     STANDARD.encode(digest(&String::from_utf8_lossy(&bytes)))
@@ -477,12 +477,14 @@ fn or_null<T>(all: Vec<T>) -> Option<Vec<T>> {
 }
 
 impl<'a> WireExpanded<'a> {
-    /// The token and roles with their links, and the policies that they come to.
+    /// The token and roles with their links, and their effective policies.
     pub(in crate::http) fn of(
         token: &'a Linked,
         roles: &'a [Linked],
         policies: &'a [std::sync::Arc<AclPolicy>],
-        (default_policy, down_policy, resolved_by_agent): (&'static str, &'static str, &'a str),
+        default_policy: &'static str,
+        down_policy: &'static str,
+        resolved_by_agent: &'a str,
     ) -> Option<Self> {
         let row = token.row.token()?;
         let role = |linked: &'a Linked| match &linked.row {
