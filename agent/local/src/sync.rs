@@ -10,44 +10,35 @@
 //!
 //! Every failure has the same remedy: a full sync after a short backoff.
 
+mod compare;
+mod coordinate;
+mod diff;
+mod fetch;
+mod push;
+mod remote;
+mod retry;
+
 use super::credential::Credential;
-use super::diff::ServiceDiff;
-use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
-use super::retry::{FailureLog, Retries};
 use super::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::health::is_refusal;
-use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
+use lictor_catalog::command::Command;
+use lictor_catalog::{Coordinate, Node, Refusal, Store};
+use remote::Remote;
+use retry::{FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const IN_FLIGHT_MAX: usize = 32;
-const FULL_EVERY: Duration = Duration::from_secs(60);
 /// Maximum backoff after a request that no leader answered; longer in large clusters.
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
-const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// How often an agent that cannot read its rows writes them again.
-const BLIND_REWRITE: Duration = Duration::from_secs(300);
-/// Between full syncs while the feature level is too low for the named ports of a service.
-const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it counts as lost.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
-const REASON_WITHIN: Duration = Duration::from_secs(10);
 /// Size of a cluster up to which every member runs a full sync each minute.
 const SCALE_FROM: usize = 128;
-
-/// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
-const COORDINATES_PER_SECOND: u64 = 64;
-/// The time between the dates at which they are sent (Consul's `CoordinateUpdatePeriod`).
-const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -268,54 +259,6 @@ impl Sync {
         self.turn(now, local, rng, effects);
     }
 
-    /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
-    /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
-    #[doc(hidden)]
-    pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
-        let ticket = self.ticket();
-        let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
-        self.queued.insert(ticket, push);
-        ticket
-    }
-
-    /// Drops a write of [`Sync::submit`], unless it has been sent.
-    #[doc(hidden)]
-    pub fn cancel(&mut self, ticket: SyncTicket) {
-        self.queued.remove(&ticket);
-    }
-
-    fn send_queued(&mut self, now: Instant, effects: &mut Vec<SyncEffect>) {
-        for (ticket, push) in std::mem::take(&mut self.queued) {
-            if self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit) {
-                self.queued.insert(ticket, push);
-                continue;
-            }
-            effects.push(SyncEffect::Push {
-                ticket,
-                command: push.command.clone(),
-                credential: push.credential.clone(),
-            });
-            self.pushes.insert(ticket, Push { since: now, ..push });
-        }
-    }
-
-    /// Updates the node's coordinate.
-    pub fn set_coordinate(&mut self, now: Instant, place: Coordinate) {
-        self.place = Some(place);
-        self.place_at.get_or_insert(now);
-    }
-
-    /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
-    /// It ends at a round date, so that the writes of agents with accurate clocks share one append and one fsync.
-    fn place_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
-        let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
-        let interval = self.options.coordinate_interval.max(fair);
-        let period = COORDINATE_PERIOD.min(interval);
-        let delay = interval + rng.span(interval.saturating_sub(period));
-        let date = Instant(unix_ms.wrapping_mul(1_000_000)) + delay;
-        delay + date.until_tick(period)
-    }
-
     /// Handles what is due.
     pub fn timer(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         let late = |since: Instant| now.since(since) >= ANSWER_WITHIN;
@@ -352,141 +295,11 @@ impl Sync {
         [full, fetch, push, output, self.place_at].into_iter().flatten().min()
     }
 
-    /// Takes the rows of this node, or the reason why they could not be read.
-    pub fn fetched(
-        &mut self,
-        now: Instant,
-        ticket: SyncTicket,
-        result: Result<Fetched, SyncError>,
-        local: &mut Local,
-        rng: &mut Rng,
-        effects: &mut Vec<SyncEffect>,
-    ) {
-        if self.fetch.is_none_or(|(awaited, _)| awaited != ticket) {
-            return;
-        }
-        self.fetch = None;
-        let overlapping = std::mem::take(&mut self.overlapping);
-        match result {
-            Ok(fetched) => {
-                let was_blind =
-                    now < self.blind_until && self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
-                let remote = match fetched {
-                    Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
-                        self.remote.take().unwrap_or_default()
-                    }
-                    Fetched::Rows(store) => {
-                        self.known = store.fingerprint().filter(|_| overlapping.is_empty());
-                        self.blind_until = now + BLIND_REWRITE;
-                        let mut remote = Remote::read(&store, &local.node().name);
-                        overlapping.into_iter().for_each(|command| remote.apply(command));
-                        remote
-                    }
-                    Fetched::Unchanged => self.remote.take().unwrap_or_default(),
-                };
-                self.believe(remote, local);
-                self.denied.clear();
-                self.refusals.values_mut().for_each(|(_, recurred)| *recurred = false);
-                self.failures.rotate();
-                let every = FULL_EVERY * scale(self.members);
-                self.schedule_full(now + every + rng.span(every));
-            }
-            Err(error) => {
-                let message = format!("anti-entropy could not read the catalog: {error}");
-                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
-                self.retry(now, FAILED_BACKOFF_MAX, rng);
-            }
-        }
-        self.turn(now, local, rng, effects);
-    }
-
-    /// Takes the result of a push.
-    pub fn pushed(
-        &mut self,
-        now: Instant,
-        ticket: SyncTicket,
-        result: Result<(), SyncError>,
-        local: &mut Local,
-        rng: &mut Rng,
-        effects: &mut Vec<SyncEffect>,
-    ) {
-        let Some(push) = self.pushes.remove(&ticket) else { return };
-        if push.outdated {
-            self.schedule_full(now);
-        }
-        match result {
-            Ok(()) => {
-                if push.unit == Unit::Node {
-                    // The coordinate can only be written once the node exists.
-                    self.dirty.insert(Unit::Place);
-                }
-                let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
-                effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
-                self.dirty.insert(push.unit);
-                effects.extend(synced(&push.command).map(SyncEffect::Info));
-                self.believe_pushed(push.command);
-            }
-            // The client gets the refusal of its drain, and nothing is to be retried.
-            Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
-            Err(error) => {
-                let message = self.push_failed(now, push, &error, rng);
-                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
-            }
-        }
-        self.turn(now, local, rng, effects);
-    }
-
-    /// Schedules the retry of a push, and returns the message for the log.
-    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
-        let Push { unit, credential, .. } = push;
-        let (backoff_max, message) = match error {
-            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
-            SyncError::Refused(_) => {
-                let message = format!("{unit}: {error}");
-                // The node is only refused for its name or id, which gossip reports.
-                if matches!(unit, Unit::Service(_)) {
-                    self.refusals.insert(unit, (message.clone(), true));
-                }
-                (REFUSED_BACKOFF_MAX, message)
-            }
-            SyncError::Denied(_) => {
-                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
-                // Another token may be able to write some of it.
-                self.denied.entry(unit.clone()).or_default().push(credential);
-                self.refusals.insert(unit.clone(), (message.clone(), true));
-                self.dirty.insert(unit);
-                (REFUSED_BACKOFF_MAX, message)
-            }
-        };
-        self.retry(now, backoff_max, rng);
-        format!("anti-entropy could not write {message}")
-    }
-
-    /// The writes that the catalog keeps refusing.
-    #[doc(hidden)]
-    pub fn conditions(&self) -> Vec<Condition> {
-        let (of_services, of_node): (Vec<_>, Vec<_>) =
-            self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
-        let condition = |kind, (_, (message, _)): &(_, &(String, _)), others| match others {
-            0 => Condition::new(kind, format!("cannot write {message}")),
-            _ => Condition::new(kind, format!("cannot write {message} (and {others} more)")),
-        };
-        let of_node = of_node.first().map(|first| condition(ConditionKind::AgentToken, first, 0));
-        let refused = |first| condition(ConditionKind::RegistrationRefused, first, of_services.len() - 1);
-        of_node.into_iter().chain(of_services.first().map(refused)).collect()
-    }
-
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
     /// refused or failed is not repeated before the next full sync, and does not count.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
-    }
-
-    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
-    /// their own tokens, and trusts those writes instead of its empty reads.
-    fn is_blind(&self, remote: &Remote) -> bool {
-        remote.node.is_none() && self.denied.contains_key(&Unit::Node)
     }
 
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
@@ -498,39 +311,6 @@ impl Sync {
     fn ticket(&mut self) -> SyncTicket {
         self.tickets += 1;
         SyncTicket(self.tickets)
-    }
-
-    /// A fresh read replaces the believed state, and everything is compared with it.
-    fn believe(&mut self, fresh: Remote, local: &mut Local) {
-        for (key, theirs) in &fresh.services {
-            if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
-                local.adopt_tags(key, &theirs.tags);
-            }
-        }
-        let keys = local.services.keys().chain(fresh.services.keys()).cloned();
-        let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
-        self.dirty.extend(keys.chain(of_checks).chain([Key::from("")]).map(Unit::Service));
-        self.dirty.extend([Unit::Node, Unit::Place]);
-        self.remote = Some(fresh);
-    }
-
-    /// A push was applied, so the catalog has its content.
-    fn believe_pushed(&mut self, command: Command) {
-        // Coordinates are no part of the fingerprint.
-        if !matches!(command, Command::Coordinate(_)) {
-            self.known = None;
-        }
-        if let Command::Register(register) = &command {
-            for check in &register.checks {
-                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
-            }
-        }
-        if self.fetch.is_some() {
-            self.overlapping.push(command.clone());
-        }
-        if let Some(remote) = &mut self.remote {
-            remote.apply(command);
-        }
     }
 
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
@@ -575,93 +355,6 @@ impl Sync {
             self.refusals.retain(|_, (_, recurred)| *recurred);
         }
     }
-
-    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
-    /// match, or if it has to wait for the next full sync.
-    fn difference(
-        &mut self,
-        now: Instant,
-        unit: &Unit,
-        local: &Local,
-        remote: &Remote,
-        rng: &mut Rng,
-    ) -> Option<(Command, Credential)> {
-        let node = local.node();
-        let command = match unit {
-            Unit::Node if remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs)) => return None,
-            Unit::Node => {
-                let node = Node::clone(node);
-                Command::Register(Box::new(Register {
-                    node,
-                    skip_node_update: false,
-                    service: None,
-                    checks: Vec::new(),
-                }))
-            }
-            Unit::Place if !remote.has_node(node) => return None,
-            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
-            Unit::Place => {
-                let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
-                Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
-            }
-            Unit::Service(key) => {
-                if local.services.get(key).is_some_and(|service| !remote.takes_whole(&service.row)) {
-                    self.schedule_full(now + self.level_delay);
-                    self.level_delay = LEVEL_INTERVAL;
-                }
-                let mut changed_checks = Vec::new();
-                for check in local.checks_of(key) {
-                    let ours = &local.checks[check];
-                    let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-                    if self.differs(now, (key, check), &ours.row, theirs, rng) {
-                        changed_checks.push(ours);
-                    }
-                }
-                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
-                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
-            }
-        };
-        (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
-    }
-
-    /// Whether a check must be pushed now. If only its output has changed, that may wait.
-    fn differs(
-        &mut self,
-        now: Instant,
-        (service, check): (&Key, &Key),
-        ours: &Check,
-        theirs: Option<&Arc<Check>>,
-        rng: &mut Rng,
-    ) -> bool {
-        let at = (Arc::clone(service), Arc::clone(check));
-        let Some(theirs) = theirs.filter(|theirs| same_check_but_output(ours, theirs)) else {
-            return true;
-        };
-        if ours.output == theirs.output {
-            self.waiting.remove(&at);
-            return false;
-        }
-        // It decides whether the instance is retained.
-        if is_refusal(&ours.kind, &ours.output) && !is_refusal(&theirs.kind, &theirs.output) {
-            return true;
-        }
-        let interval = self.options.check_update_interval;
-        match self.waiting.until.get(&at) {
-            Some(until) => *until <= now,
-            // The first one is what people look for after a registration.
-            None if interval.is_zero() || theirs.output.is_empty() => true,
-            None => {
-                let pause = interval / 2 + rng.span(interval);
-                let pause = match ours.status {
-                    Status::Passing => pause,
-                    // The reason of a failure is looked for.
-                    _ => pause.min(REASON_WITHIN * scale(self.members)),
-                };
-                self.waiting.insert(at, now + pause);
-                false
-            }
-        }
-    }
 }
 
 impl Unit {
@@ -681,20 +374,6 @@ impl fmt::Display for Unit {
             Self::Service(key) => write!(f, "service {key:?}"),
             Self::Place => f.write_str("the node's coordinate"),
         }
-    }
-}
-
-/// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.
-fn synced(command: &Command) -> Option<String> {
-    match command {
-        Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
-            (Some(service), _) => format!("Synced service: service={}", service.id),
-            (None, [check, ..]) => format!("Synced check: check={}", check.id),
-            (None, []) => "Synced node info".to_owned(),
-        }),
-        Command::Deregister(Deregister::Service(_, id)) => Some(format!("Deregistered service: service={id}")),
-        Command::Deregister(Deregister::Check(_, id)) => Some(format!("Deregistered check: check={id}")),
-        _ => None,
     }
 }
 

@@ -3,9 +3,11 @@
 use super::Role;
 use crate::effect::ServerClaim;
 use crate::server::claims::Claims;
+use crate::server::replica::Peer;
+use crate::server::tags::ServerTags;
 use crate::server::trust::GossipTrust;
 use lictor_base::time::Instant;
-use lictor_gossip::Member;
+use lictor_gossip::{Member, MemberStatus};
 
 impl Role {
     /// Takes the new list of members.
@@ -66,5 +68,26 @@ impl Role {
         let Some(replica) = &self.replica else { return false };
         let mut unconfirmed = self.members.iter().filter(|member| member.is_live() && member.tags.is_empty());
         unconfirmed.any(|member| replica.status().members.all().any(|peer| peer.node == member.id))
+    }
+
+    pub(super) fn tell_replica(&mut self) {
+        let datacenter = &self.config.datacenter;
+        let peers = self
+            .members
+            .iter()
+            .filter_map(|member| ServerTags::of(member).map(|tags| (member, tags)))
+            .filter(|(_, tags)| tags.datacenter == *datacenter)
+            .map(|(member, tags)| {
+                let alive = member.status == MemberStatus::Alive;
+                // A failed member keeps its tags unconfirmed, and must not receive the log.
+                let engine =
+                    tags.engine.filter(|_| self.claims.as_ref().is_none_or(|claims| claims.is_confirmed(member.id)));
+                (member.id, Peer { name: member.name.clone(), rpc: tags.rpc, engine, alive })
+            })
+            .collect();
+        if let Some(replica) = self.replica.as_mut().filter(|replica| !replica.knows(&peers)) {
+            self.verifier.report_now();
+            replica.peers(peers);
+        }
     }
 }

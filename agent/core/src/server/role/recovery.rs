@@ -12,6 +12,7 @@ use super::{RECOVERED, Recovered, Role, no_leader};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::order::{CannotRecover, Prospect};
 use crate::server::lineage;
+use crate::server::replica::Replica;
 use crate::server::tags::ServerTags;
 use crate::server::verifier::Verifier;
 use crate::server::voters::keeps_quorum;
@@ -23,7 +24,7 @@ use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// How long a server must have been without a leader before it reports that, or can count as given up.
-pub(super) const LEADERLESS: Duration = Duration::from_secs(10);
+const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// A recovery on its way to the disk.
 pub(super) struct Recovering {
@@ -195,6 +196,37 @@ impl Role {
                 );
                 effects.push(no_leader(ticket));
             }
+        }
+    }
+
+    /// Logs when there is no leader for longer than elections take, and when there is one again.
+    pub(super) fn mind_leader(&mut self, now: Instant) {
+        let Some(status) = self.replica.as_ref().map(Replica::status) else { return };
+        if status.leader.is_some() {
+            self.followed = Some(now);
+            if let Some((since, true)) = self.leaderless.take() {
+                tracing::info!("there is a leader again, after {:.0?}", now.since(since));
+            }
+            return;
+        }
+        let (since, told) = self.leaderless.get_or_insert((now, false));
+        if *told || now.since(*since) < LEADERLESS {
+            return;
+        }
+        *told = true;
+        let voters = &status.members.voters;
+        let living = voters.iter().filter(|voter| self.lives(voter)).count();
+        if keeps_quorum(living, voters.len()) {
+            tracing::warn!(
+                "there is no leader, though {living} of {} voters are alive; their logs say why",
+                voters.len()
+            );
+        } else {
+            tracing::warn!(
+                "there is no leader, and there can be none: {living} of {} voters are alive. Nothing is written until more come \
+                 back; if they are lost for good, see what `lictor operator raft recover` would do",
+                voters.len()
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The catalog sets the service name and tags of checks by itself, and keeps the spelling of ids from the first
 //! registration; neither counts as a difference.
 
-use super::state::Key;
+use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{Extension, ServiceId, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Store};

@@ -3,9 +3,9 @@
 //! A service without checks counts as healthy. So a service is always written together with all its checks, even those
 //! that the catalog is believed to have, and old checks are removed only after the new ones are written.
 
-use super::credential::Credential;
 use super::remote::{Remote, same_service};
-use super::state::{Key, Local, OwnedCheck};
+use crate::credential::Credential;
+use crate::state::{Key, Local, OwnedCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{SERF_HEALTH, folded};
 use lictor_catalog::{Check, Service};

@@ -1,0 +1,110 @@
+//! How a server without a cluster gets one: it bootstraps with other servers, or waits until a leader adds it.
+
+use super::{FOUNDED, PROMISED, Reason, Role};
+use crate::effect::{Effect, Job};
+use crate::server::tags::ServerTags;
+use lictor_base::time::Instant;
+use lictor_catalog::Store;
+use lictor_consensus::bootstrap::{Candidate, Message as BootstrapMessage, Output};
+use lictor_consensus::store::Recovered;
+use lictor_consensus::{self as consensus, Algorithm, Members, Write};
+use lictor_gossip::{Member, MemberStatus};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How often to look for candidates while there is no cluster.
+const BOOTSTRAP_POLL: Duration = Duration::from_millis(200);
+/// Log the reason for waiting only after it has lasted this long.
+const REASON_LASTS: Duration = Duration::from_secs(1);
+
+impl Role {
+    pub(super) fn candidate(&self, member: &Member) -> Option<Candidate> {
+        let tags = ServerTags::of(member).filter(|tags| tags.datacenter == self.config.datacenter)?;
+        matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect).then_some(())?;
+        Some(Candidate {
+            node: member.id,
+            engine: tags.engine?,
+            expect: tags.expect as usize,
+            algorithm: tags.algorithm,
+            cluster: tags.cluster,
+        })
+    }
+
+    /// A message about bootstrapping. Servers that lag are still answered after the start. Messages that arrive while
+    /// the cluster id is being written are dropped; they are repeated.
+    pub fn bootstrap(&mut self, message: BootstrapMessage, now: Instant, effects: &mut Vec<Effect>) {
+        let is_writing = self.recovering.is_some() || (self.cluster.is_some() && !self.bootstrap.has_joined());
+        if is_writing || self.bootstrap_obstacle().is_some() {
+            return;
+        }
+        let outputs = self.bootstrap.receive(message);
+        self.carry_out(outputs, now, effects);
+    }
+
+    /// Tries to bootstrap a cluster, and logs the reason if that has to wait.
+    pub(super) fn run_bootstrap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        if self.replica.is_some() || now < self.next_poll {
+            return;
+        }
+        self.next_poll = now + BOOTSTRAP_POLL;
+        if self.recovering.is_some() {
+            return;
+        }
+        let confirmed = self.members.iter().filter_map(|member| self.candidate(member));
+        let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
+        let waiting = self.bootstrap_obstacle().or_else(|| {
+            let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
+            self.carry_out(outputs, now, effects);
+            self.bootstrap.waiting()
+        });
+        match (waiting, &mut self.waiting) {
+            (Some(reason), Some(told)) if reason == told.reason => {
+                // Most reasons are gone with the next message: log only those that last.
+                if !told.told && now.since(told.since) >= REASON_LASTS {
+                    told.told = true;
+                    tracing::info!("no cluster yet: {reason}");
+                }
+            }
+            (reason, waiting) => *waiting = reason.map(|reason| Reason { reason, since: now, told: false }),
+        }
+    }
+
+    pub(super) fn carry_out(&mut self, outputs: Vec<Output>, now: Instant, effects: &mut Vec<Effect>) {
+        for output in outputs {
+            match output {
+                Output::Send { to, message } => {
+                    let server = self.members.iter().find(|member| member.id == to).and_then(ServerTags::of);
+                    if let Some(server) = server {
+                        effects.push(Effect::Bootstrap { address: server.rpc, message });
+                    }
+                }
+                Output::Persist(promise) => {
+                    let writes = vec![Write::Promise(Some(promise))];
+                    effects.push(Effect::Store(Job { batch: PROMISED, writes, sync: true, state: None }));
+                }
+                Output::Start { .. } if self.replica.is_some() => {}
+                Output::Start { cluster, members } => self.found(cluster, Some(&members), now, effects),
+            }
+        }
+    }
+
+    /// Begins to take part in a cluster: as one of its first members, or, without members, as one that waits to be added.
+    pub(super) fn found(&mut self, cluster: Uuid, members: Option<&Members>, now: Instant, effects: &mut Vec<Effect>) {
+        let snapshot = members.map(|members| Algorithm::of(cluster).bootstrap(members));
+        let mut writes = vec![Write::Cluster(cluster), Write::Promise(None)];
+        writes.extend(snapshot.clone().map(Write::Install));
+        effects.push(Effect::Cluster(cluster));
+        // Writes are stored in order: nothing of the engine's can be durable before this is.
+        effects.push(Effect::Store(Job { batch: FOUNDED, writes, sync: true, state: None }));
+        let held = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
+        match self.config.replica(cluster, &held, Store::default(), &mut self.rng, now) {
+            Ok(replica) => {
+                self.cluster = Some(cluster);
+                self.replica = Some(replica);
+                self.tell_replica();
+                tracing::info!(%cluster, consensus = %Algorithm::of(cluster), "now part of the cluster");
+            }
+            Err(error) => tracing::error!("the consensus engine does not start: {error}"),
+        }
+    }
+}

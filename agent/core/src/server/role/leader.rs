@@ -1,0 +1,133 @@
+//! The leader's periodic work: it makes the catalog match gossip, and the voters match the live servers.
+
+use super::{FULL_PASS, Role, SHORT_PASS};
+use crate::effect::Effect;
+use crate::server::replica::Diverging;
+use crate::server::tags::ServerTags;
+use crate::server::voters::Progress;
+use lictor_base::time::Instant;
+use lictor_catalog::command::SEGMENTS_LEVEL;
+use lictor_catalog::model::ServerState;
+use lictor_catalog::{Autopilot, Command, Index, Store};
+use lictor_gossip::{Member, MemberStatus};
+use std::time::Duration;
+
+/// Pause between two slices of one pass.
+const SLICE_PAUSE: Duration = Duration::from_millis(1);
+/// How far the time of day in the log may be off, in ms.
+const CLOCK_OFF_MAX_MS: u64 = 10_000;
+/// Maximum number of writes in one pass; the next pass continues.
+const WRITES_A_PASS: usize = 256;
+
+impl Role {
+    /// One pass of the leader's work.
+    pub(super) fn lead(&mut self, now: Instant) {
+        let Some(replica) = &self.replica else { return };
+        if replica.status().applied < self.under_way {
+            self.next_pass = now + crate::server::replica::TICK;
+            return;
+        }
+        let commands = self.wishes(now);
+        let finished = self.reconciler.is_finished();
+        let Some(replica) = &mut self.replica else { return };
+        let mut soon = commands.len() > WRITES_A_PASS;
+        for command in commands.into_iter().take(WRITES_A_PASS) {
+            match replica.propose(command, now) {
+                Ok((index, _)) => self.under_way = index,
+                Err(_) => {
+                    soon = true;
+                    break;
+                }
+            }
+        }
+        if soon {
+            self.reconciler.look_again();
+        } else if !finished {
+            self.next_pass = now + SLICE_PAUSE;
+            return;
+        }
+        let leaves = |member: &Member| {
+            member.status == MemberStatus::Alive && ServerTags::of(member).is_some_and(|tags| tags.leaving)
+        };
+        soon |= !finished
+            || replica.status().changing
+            || !replica.status().members.learners.is_empty()
+            || self.members.iter().any(leaves);
+        if let Some(cluster) = self.cluster
+            && !replica.status().changing
+        {
+            let status = replica.status().clone();
+            let rules = replica.store().autopilot();
+            let progress = Progress { committed: status.committed, matched: &status.progress, rules };
+            let datacenter = &self.config.datacenter;
+            let voters = status.members.voters.iter().map(|voter| voter.engine);
+            // Below this level, a voter that is down holds the level back so that its release can still start.
+            let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
+            self.electorate.set_exempt(voters.filter(|engine| holds_level || replica.hears(*engine, now)).collect());
+            let wish = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
+            soon |= self.electorate.has_failed_voter();
+            if let Some(wish) = wish {
+                soon = true;
+                match replica.change(&wish) {
+                    Ok(()) => {
+                        tracing::info!(voters = wish.voters.len(), learners = wish.learners.len(), "changes servers")
+                    }
+                    Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
+                }
+            }
+        }
+        let next = now + if soon { SHORT_PASS } else { FULL_PASS };
+        self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS)));
+    }
+
+    /// What the leader writes in this pass, the most urgent first.
+    fn wishes(&mut self, now: Instant) -> Vec<Command> {
+        let level = self.level_wish(now);
+        let Some(replica) = &self.replica else { return Vec::new() };
+        let store = replica.store();
+        let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
+        self.reconciler.unix_ms = unix_ms;
+        let clock = || replica.log_time(now).and_then(|log_ms| clock_wish(store, log_ms, unix_ms));
+        // Changes of status are dated by the clock, so it comes before them.
+        let mut commands: Vec<Command> =
+            if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
+        commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
+        if self.reconciler.is_finished() {
+            commands.extend(level.map(Command::FeatureLevel));
+            commands.extend(autopilot_wish(store, &self.config.autopilot));
+            if level.is_some_and(|level| level >= 2) {
+                commands.extend(clock());
+            }
+        }
+        commands
+    }
+
+    /// Tells all servers how each of them is.
+    pub(super) fn report(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+        let Some(replica) = &mut self.replica else { return Ok(()) };
+        let wishes = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
+        if wishes.is_empty() {
+            return Ok(());
+        }
+        for command in wishes {
+            let leads = matches!(command, Command::Server { state: ServerState::Leads, .. });
+            if replica.propose(command, now).is_err() && leads {
+                self.reports.lost();
+            }
+        }
+        replica.finish(now, effects)
+    }
+}
+
+/// The configured autopilot settings, unless some are stored already. Defaults need no entry.
+fn autopilot_wish(store: &Store, configured: &Autopilot) -> Option<Command> {
+    let unset = store.autopilot().create_index == Index(0);
+    let command = || Command::Autopilot { settings: Box::new(configured.clone()), cas: Some(Index(0)) };
+    (unset && *configured != Autopilot::default()).then(command)
+}
+
+/// The time of day, if what the log says of it is far off: log time stands still between leaders.
+fn clock_wish(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
+    let zero_ms = unix_ms.saturating_sub(log_ms);
+    (store.clock().abs_diff(zero_ms) > CLOCK_OFF_MAX_MS).then_some(Command::Clock(zero_ms))
+}

@@ -1,0 +1,42 @@
+//! How a server leaves without interrupting writes or costing the others their quorum.
+
+use super::{Role, alive};
+use crate::effect::Effect;
+use crate::server::tags::ServerTags;
+use lictor_base::time::Instant;
+use lictor_consensus::{EngineId, Member as Voter};
+
+impl Role {
+    /// Prepares to leave: the tags announce it, leadership is handed over, and the leader removes this server from the
+    /// voters, so that the others keep a quorum. Returns `true` while that is worth waiting for. `offer`: offer
+    /// leadership now.
+    pub fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
+        self.leaving = true;
+        let heir = self.heir(now);
+        let Some(replica) = &mut self.replica else { return false };
+        let status = replica.status();
+        let needed = status.members.is_voter(self.engine) && heir.is_some();
+        if let Some(heir) = heir.filter(|_| needed && offer && status.leading) {
+            // Refused while a change runs; it is offered again.
+            let _ = replica.transfer(heir, now, effects);
+        }
+        needed
+    }
+
+    /// The other living voter whose log reaches furthest, as far as the leader knows. Gossip takes seconds to notice
+    /// a failure, so those that respond come first.
+    pub(super) fn heir(&self, now: Instant) -> Option<EngineId> {
+        let replica = self.replica.as_ref()?;
+        let status = replica.status();
+        let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
+        let living = others.filter(|voter| alive(&self.members, voter) && !self.is_leaving(voter));
+        living
+            .max_by_key(|voter| (replica.hears(voter.engine, now), status.progress.get(&voter.engine)))
+            .map(|voter| voter.engine)
+    }
+
+    fn is_leaving(&self, voter: &Voter) -> bool {
+        let member = self.members.iter().find(|member| member.id == voter.node);
+        member.and_then(ServerTags::of).is_some_and(|tags| tags.leaving)
+    }
+}

@@ -1,0 +1,155 @@
+//! Writes to the catalog: those that clients submit, and the results of all.
+
+use super::{FAILED_BACKOFF_MAX, IN_FLIGHT_MAX, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
+use crate::credential::Credential;
+use crate::state::{Key, Local};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::command::{Command, Deregister};
+use lictor_catalog::model::{Condition, ConditionKind};
+use std::time::Duration;
+
+/// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
+const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+
+impl Sync {
+    /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
+    /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
+    #[doc(hidden)]
+    pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
+        let ticket = self.ticket();
+        let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
+        self.queued.insert(ticket, push);
+        ticket
+    }
+
+    /// Drops a write of [`Sync::submit`], unless it has been sent.
+    #[doc(hidden)]
+    pub fn cancel(&mut self, ticket: SyncTicket) {
+        self.queued.remove(&ticket);
+    }
+
+    pub(super) fn send_queued(&mut self, now: Instant, effects: &mut Vec<SyncEffect>) {
+        for (ticket, push) in std::mem::take(&mut self.queued) {
+            if self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit) {
+                self.queued.insert(ticket, push);
+                continue;
+            }
+            effects.push(SyncEffect::Push {
+                ticket,
+                command: push.command.clone(),
+                credential: push.credential.clone(),
+            });
+            self.pushes.insert(ticket, Push { since: now, ..push });
+        }
+    }
+
+    /// Takes the result of a push.
+    pub fn pushed(
+        &mut self,
+        now: Instant,
+        ticket: SyncTicket,
+        result: Result<(), SyncError>,
+        local: &mut Local,
+        rng: &mut Rng,
+        effects: &mut Vec<SyncEffect>,
+    ) {
+        let Some(push) = self.pushes.remove(&ticket) else { return };
+        if push.outdated {
+            self.schedule_full(now);
+        }
+        match result {
+            Ok(()) => {
+                if push.unit == Unit::Node {
+                    // The coordinate can only be written once the node exists.
+                    self.dirty.insert(Unit::Place);
+                }
+                let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
+                effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
+                self.dirty.insert(push.unit);
+                effects.extend(synced(&push.command).map(SyncEffect::Info));
+                self.believe_pushed(push.command);
+            }
+            // The client gets the refusal of its drain, and nothing is to be retried.
+            Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
+            Err(error) => {
+                let message = self.push_failed(now, push, &error, rng);
+                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
+            }
+        }
+        self.turn(now, local, rng, effects);
+    }
+
+    /// A push was applied, so the catalog has its content.
+    fn believe_pushed(&mut self, command: Command) {
+        // Coordinates are no part of the fingerprint.
+        if !matches!(command, Command::Coordinate(_)) {
+            self.known = None;
+        }
+        if let Command::Register(register) = &command {
+            for check in &register.checks {
+                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
+            }
+        }
+        if self.fetch.is_some() {
+            self.overlapping.push(command.clone());
+        }
+        if let Some(remote) = &mut self.remote {
+            remote.apply(command);
+        }
+    }
+
+    /// Schedules the retry of a push, and returns the message for the log.
+    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
+        let Push { unit, credential, .. } = push;
+        let (backoff_max, message) = match error {
+            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
+            SyncError::Refused(_) => {
+                let message = format!("{unit}: {error}");
+                // The node is only refused for its name or id, which gossip reports.
+                if matches!(unit, Unit::Service(_)) {
+                    self.refusals.insert(unit, (message.clone(), true));
+                }
+                (REFUSED_BACKOFF_MAX, message)
+            }
+            SyncError::Denied(_) => {
+                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
+                // Another token may be able to write some of it.
+                self.denied.entry(unit.clone()).or_default().push(credential);
+                self.refusals.insert(unit.clone(), (message.clone(), true));
+                self.dirty.insert(unit);
+                (REFUSED_BACKOFF_MAX, message)
+            }
+        };
+        self.retry(now, backoff_max, rng);
+        format!("anti-entropy could not write {message}")
+    }
+
+    /// The writes that the catalog keeps refusing.
+    #[doc(hidden)]
+    pub fn conditions(&self) -> Vec<Condition> {
+        let (of_services, of_node): (Vec<_>, Vec<_>) =
+            self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
+        let condition = |kind, (_, (message, _)): &(_, &(String, _)), others| match others {
+            0 => Condition::new(kind, format!("cannot write {message}")),
+            _ => Condition::new(kind, format!("cannot write {message} (and {others} more)")),
+        };
+        let of_node = of_node.first().map(|first| condition(ConditionKind::AgentToken, first, 0));
+        let refused = |first| condition(ConditionKind::RegistrationRefused, first, of_services.len() - 1);
+        of_node.into_iter().chain(of_services.first().map(refused)).collect()
+    }
+}
+
+/// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.
+fn synced(command: &Command) -> Option<String> {
+    match command {
+        Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
+            (Some(service), _) => format!("Synced service: service={}", service.id),
+            (None, [check, ..]) => format!("Synced check: check={}", check.id),
+            (None, []) => "Synced node info".to_owned(),
+        }),
+        Command::Deregister(Deregister::Service(_, id)) => Some(format!("Deregistered service: service={id}")),
+        Command::Deregister(Deregister::Check(_, id)) => Some(format!("Deregistered check: check={id}")),
+        _ => None,
+    }
+}
