@@ -2,10 +2,10 @@
 //! agent, keeps the files private, and makes a new file's name as durable as its content.
 
 use super::store::{Directory, OpenError, Shown, io_refused, segment_name};
+use crate::os;
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -25,7 +25,7 @@ impl FileBackend {
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         let refused = |cause| io_refused(path, cause);
         let existed = path.try_exists().map_err(refused)?;
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
+        let file = os::private_file_options().read(true).write(true).create(true).truncate(false).open(path);
         let file = file.map_err(refused)?;
         let directory = directory(path);
         match file.try_lock() {
@@ -36,7 +36,7 @@ impl FileBackend {
             Err(TryLockError::Error(cause)) => return Err(refused(cause)),
         }
         if !existed {
-            File::open(directory).and_then(|directory| directory.sync_all()).map_err(refused)?;
+            os::sync_directory(directory).map_err(refused)?;
         }
         Ok(Self { file })
     }
@@ -47,7 +47,7 @@ impl FileBackend {
 /// # Errors
 /// As [`FileBackend::open`].
 pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
-    let renamed = std::fs::rename(from, to).and_then(|()| File::open(directory(to))?.sync_all());
+    let renamed = std::fs::rename(from, to).and_then(|()| os::sync_directory(directory(to)));
     renamed.map_err(|cause| io_refused(to, cause))
 }
 
@@ -119,10 +119,10 @@ impl Directory for FileDirectory {
 
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         self.remove(number)?;
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.segment(number))?;
+        let file = os::private_file_options().read(true).write(true).create_new(true).open(self.segment(number))?;
         file.try_lock()?;
         file.sync_all()?;
-        File::open(&self.path)?.sync_all()?;
+        os::sync_directory(&self.path)?;
         Ok(Box::new(FileBackend { file }))
     }
 
@@ -132,11 +132,11 @@ impl Directory for FileDirectory {
 
     fn write_watermark(&self, content: &[u8]) -> io::Result<()> {
         if let Some(file) = self.watermark.get() {
-            return file.write_all_at(content, 0);
+            return os::write_all_at(file, content, 0);
         }
         let file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(self.path.join(WATERMARK))?;
-        self.watermark.get_or_init(|| file).write_all_at(content, 0)
+            os::private_file_options().write(true).create(true).truncate(true).open(self.path.join(WATERMARK))?;
+        os::write_all_at(self.watermark.get_or_init(|| file), content, 0)
     }
 
     fn orphan(&self, number: u64) -> io::Result<()> {
@@ -157,7 +157,7 @@ impl StorageBackend for FileBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(out, offset)
+        os::read_exact_at(&self.file, out, offset)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -169,7 +169,7 @@ impl StorageBackend for FileBackend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(data, offset)
+        os::write_all_at(&self.file, data, offset)
     }
 
     fn close(&self) -> io::Result<()> {

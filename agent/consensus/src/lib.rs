@@ -36,6 +36,7 @@ pub mod file;
 pub mod lease;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod os;
 pub mod paxos;
 pub mod raft;
 pub mod store;

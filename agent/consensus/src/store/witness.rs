@@ -1,14 +1,11 @@
 //! Wraps the storage backend of redb and remembers which call failed first. redb reports an error without its origin,
 //! but the origin decides what to do: a full disk is waited out, a failed sync ends the process.
 
+use crate::os;
 use lictor_base::sync::lock;
 use redb::StorageBackend;
 use std::io;
 use std::sync::{Arc, Mutex};
-
-/// The system, or the process, has no free file descriptor. They have no `io::ErrorKind`.
-const ENFILE: i32 = 23;
-const EMFILE: i32 = 24;
 
 const fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -57,7 +54,7 @@ impl Witness {
     /// For work that can wait: a lack of space or of file descriptors is `None`, and no failure.
     pub(super) fn saw_unless_exhausted<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<Option<T>> {
         match result {
-            Err(error) if is_full(error.kind()) || matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) => Ok(None),
+            Err(error) if is_full(error.kind()) || os::is_too_many_open_files(&error) => Ok(None),
             result => self.saw(call, result).map(Some),
         }
     }

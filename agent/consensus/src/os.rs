@@ -1,0 +1,36 @@
+//! The file operations that differ between operating systems. No other module of this crate uses a Unix interface.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+/// Options with which a newly created file is accessible only to its owner.
+pub(crate) fn private_file_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
+}
+
+/// Fills `buffer` from this offset. Callers must not rely on the file's cursor, which some systems move.
+pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+    file.read_exact_at(buffer, offset)
+}
+
+/// Writes all of `data` at this offset. Callers must not rely on the file's cursor, which some systems move.
+pub(crate) fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
+    file.write_all_at(data, offset)
+}
+
+/// Makes the creation and renaming of files in a directory durable.
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Whether the system or the process may open no more files. There is no [`io::ErrorKind`] for that.
+pub(crate) fn is_too_many_open_files(error: &io::Error) -> bool {
+    // The same numbers on Linux, macOS and the BSDs.
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
