@@ -343,9 +343,11 @@ impl Agent {
             }
             let serves = role.serves();
             let given_up = role.given_up(now);
-            let tags = Some((role.tags(), role.cluster_tags()));
-            if self.tagged != tags {
-                self.tagged = tags;
+            let tags = role.tags();
+            let is_current =
+                self.tagged.as_ref().is_some_and(|(own, cluster)| *own == tags && role.has_cluster_tags(cluster));
+            if !is_current {
+                self.tagged = Some((tags, role.cluster_tags()));
                 self.retag(now);
                 self.drain_gossip(now, effects);
             }

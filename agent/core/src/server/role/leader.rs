@@ -82,7 +82,7 @@ impl Role {
 
     /// What the leader writes in this pass, the most urgent first.
     fn wishes(&mut self, now: Instant) -> Vec<Command> {
-        let level = self.level_wish(now);
+        self.watch_upgrade(now);
         let Some(replica) = &self.replica else { return Vec::new() };
         let store = replica.store();
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
@@ -93,6 +93,7 @@ impl Role {
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
+            let level = self.level_wish(now);
             commands.extend(level.map(Command::FeatureLevel));
             commands.extend(autopilot_wish(store, &self.config.autopilot));
             if level.is_some_and(|level| level >= 2) {

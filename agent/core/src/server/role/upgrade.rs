@@ -12,6 +12,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
 use lictor_gossip::Member;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Levels up to this one rise without a delay, as their releases have raised them.
 const UNDELAYED_LEVEL_MAX: u32 = 13;
@@ -44,12 +45,23 @@ impl Role {
     }
 
     pub(crate) fn cluster_tags(&self) -> ClusterTags {
-        let predecessors = self.replica.as_ref().map(|replica| replica.store().predecessors().to_vec());
         ClusterTags {
             level: self.upgrade.announced_level,
             hold: self.upgrade.stored_hold,
-            predecessors: predecessors.unwrap_or_default(),
+            predecessors: self.predecessors().to_vec(),
         }
+    }
+
+    /// Whether [`Self::cluster_tags`] would equal `tags`. It is called in every turn, and so does not allocate.
+    pub(crate) fn has_cluster_tags(&self, tags: &ClusterTags) -> bool {
+        let ClusterTags { level, hold, predecessors } = tags;
+        *level == self.upgrade.announced_level
+            && *hold == self.upgrade.stored_hold
+            && predecessors == self.predecessors()
+    }
+
+    fn predecessors(&self) -> &[Uuid] {
+        self.replica.as_ref().map_or(&[], |replica| replica.store().predecessors())
     }
 
     pub(super) fn feature_level(&self) -> u32 {
@@ -130,9 +142,8 @@ impl Role {
         }
     }
 
-    /// The level that the leader raises the cluster to now.
-    pub(super) fn level_wish(&mut self, now: Instant) -> Option<u32> {
-        self.watch_upgrade(now);
+    /// The level that the leader raises the cluster to now. Call [`Self::watch_upgrade`] first.
+    pub(super) fn level_wish(&self, now: Instant) -> Option<u32> {
         if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
             return Some(level);
         }
