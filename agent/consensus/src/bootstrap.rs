@@ -21,7 +21,7 @@ use uuid::Uuid;
 /// First byte of messages and of the persisted promise.
 const FORMAT: u8 = 1;
 /// Interval at which promises are re-sent, since messages can be lost.
-const REPEAT: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a proposer that gossip has never shown, before its proposal is refused.
 const PROPOSER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of nodes remembered as seen.
@@ -131,7 +131,7 @@ pub struct Bootstrap {
     unseen: Option<(Uuid, Instant)>,
     /// Time of the last poll.
     now: Instant,
-    repeat_at: Instant,
+    resend_at: Instant,
     started: bool,
     /// The cluster this server belongs to, once that is on disk.
     joined: Option<Uuid>,
@@ -158,11 +158,11 @@ impl Bootstrap {
             seen: BTreeSet::new(),
             unseen: None,
             now: Instant(0),
-            repeat_at: Instant(0),
+            resend_at: Instant(0),
             started: false,
             joined: None,
         };
-        bootstrap.count_own();
+        bootstrap.count_known_promises();
         Ok(bootstrap)
     }
 
@@ -183,10 +183,10 @@ impl Bootstrap {
             let cluster = self.algorithm.cluster_id(rng.uuid(), members.len());
             self.promise.promised = Some(Proposal { cluster, proposer: self.me.node, members });
             self.save(&mut out);
-        } else if now >= self.repeat_at {
-            self.repeat_at = now + REPEAT;
-            self.tell_all(&mut out);
-            self.start_if_whole(&mut out);
+        } else if now >= self.resend_at {
+            self.resend_at = now + RESEND_INTERVAL;
+            self.broadcast_promise(&mut out);
+            self.start_if_all_promised(&mut out);
         }
         out
     }
@@ -201,10 +201,10 @@ impl Bootstrap {
         match message {
             Message::Promised { proposal, by, answer } => self.on_promised(proposal, by, answer, &mut out),
             Message::Refused { cluster, by } => {
-                let killed = self.promise.promised.as_ref().is_some_and(|bound| {
+                let is_refused = self.promise.promised.as_ref().is_some_and(|bound| {
                     bound.cluster == cluster && bound.members.contains(&by) && !self.promises.contains(&by)
                 });
-                if killed && !self.started && self.joined.is_none() && self.promise.refused.len() < REFUSALS_MAX {
+                if is_refused && !self.started && self.joined.is_none() && self.promise.refused.len() < REFUSALS_MAX {
                     self.promise.promised = None;
                     self.promise.refused.insert(cluster);
                     self.save(&mut out);
@@ -240,9 +240,9 @@ impl Bootstrap {
         if !std::mem::take(&mut self.saving) {
             return out;
         }
-        self.count_own();
-        self.tell_all(&mut out);
-        self.start_if_whole(&mut out);
+        self.count_known_promises();
+        self.broadcast_promise(&mut out);
+        self.start_if_all_promised(&mut out);
         out
     }
 
@@ -343,7 +343,7 @@ impl Bootstrap {
         if let Some(bound) = &self.promise.promised {
             if *bound == proposal {
                 self.promises.insert(by);
-                self.start_if_whole(out);
+                self.start_if_all_promised(out);
                 if self.started && !answer {
                     let message = Message::Promised { proposal, by: self.me, answer: true };
                     out.push(Output::Send { to: by.node, message });
@@ -410,7 +410,7 @@ impl Bootstrap {
     }
 
     /// Counts this server's promise and the proposer's, which is the proposal itself.
-    fn count_own(&mut self) {
+    fn count_known_promises(&mut self) {
         let Some(bound) = &self.promise.promised else {
             self.promises.clear();
             return;
@@ -420,7 +420,7 @@ impl Bootstrap {
         self.promises.extend(bound.members.iter().find(|member| member.node == bound.proposer));
     }
 
-    fn tell_all(&self, out: &mut Vec<Output>) {
+    fn broadcast_promise(&self, out: &mut Vec<Output>) {
         let Some(proposal) = &self.promise.promised else { return };
         for member in proposal.members.iter().filter(|member| **member != self.me) {
             let message = Message::Promised { proposal: proposal.clone(), by: self.me, answer: false };
@@ -428,9 +428,9 @@ impl Bootstrap {
         }
     }
 
-    fn start_if_whole(&mut self, out: &mut Vec<Output>) {
-        let whole = |bound: &Proposal| bound.members.iter().all(|member| self.promises.contains(member));
-        if self.promise.promised.as_ref().is_some_and(whole) {
+    fn start_if_all_promised(&mut self, out: &mut Vec<Output>) {
+        let is_complete = |bound: &Proposal| bound.members.iter().all(|member| self.promises.contains(member));
+        if self.promise.promised.as_ref().is_some_and(is_complete) {
             self.start(out);
         }
     }
@@ -464,7 +464,7 @@ mod tests {
     }
 
     /// Servers that reach each other unless they are down, with disks that write at once.
-    struct Town {
+    struct Network {
         servers: BTreeMap<u64, Bootstrap>,
         disks: BTreeMap<u64, Option<Bytes>>,
         started: BTreeMap<u64, (Uuid, Members)>,
@@ -475,7 +475,7 @@ mod tests {
         now: Instant,
     }
 
-    impl Town {
+    impl Network {
         fn new(ids: &[u64], expect: usize) -> Self {
             let new = |id: &u64| (*id, Bootstrap::new(member(*id), expect, Algorithm::Raft, None).unwrap());
             Self {
@@ -494,12 +494,12 @@ mod tests {
             for id in self.servers.keys().copied().collect::<Vec<_>>() {
                 if !self.down.contains(&id) {
                     let out = self.servers.get_mut(&id).unwrap().poll(self.now, candidates, &mut self.rng);
-                    self.carry(id, out);
+                    self.deliver(id, out);
                 }
             }
         }
 
-        fn carry(&mut self, id: u64, outputs: Vec<Output>) {
+        fn deliver(&mut self, id: u64, outputs: Vec<Output>) {
             for output in outputs {
                 match output {
                     Output::Send { to, message } => {
@@ -507,13 +507,13 @@ mod tests {
                         let message = Message::decode(&message.encode()).unwrap();
                         if !self.down.contains(&to) && !self.mute.contains(&id) && self.servers.contains_key(&to) {
                             let out = self.servers.get_mut(&to).unwrap().receive(message);
-                            self.carry(to, out);
+                            self.deliver(to, out);
                         }
                     }
                     Output::Persist(promise) => {
                         self.disks.insert(id, Some(promise));
                         let out = self.servers.get_mut(&id).unwrap().persisted();
-                        self.carry(id, out);
+                        self.deliver(id, out);
                     }
                     Output::Start { cluster, members } => {
                         let twice = self.started.insert(id, (cluster, members));
@@ -532,41 +532,41 @@ mod tests {
 
     #[test]
     fn three_agree_on_one_cluster() {
-        let mut town = Town::new(&[1, 2, 3], 3);
-        town.round(&[candidate(1, 3), candidate(2, 3)]);
-        assert!(town.started.is_empty());
-        assert_eq!(town.servers[&1].waiting().unwrap(), "2 of 3 expected servers are here");
+        let mut network = Network::new(&[1, 2, 3], 3);
+        network.round(&[candidate(1, 3), candidate(2, 3)]);
+        assert!(network.started.is_empty());
+        assert_eq!(network.servers[&1].waiting().unwrap(), "2 of 3 expected servers are here");
         let all = [candidate(1, 3), candidate(2, 3), candidate(3, 3)];
         for _ in 0..3 {
-            town.round(&all);
+            network.round(&all);
         }
-        assert_eq!(town.started.len(), 3);
-        let first = &town.started[&1];
-        assert!(town.started.values().all(|started| started == first), "the same cluster");
+        assert_eq!(network.started.len(), 3);
+        let first = &network.started[&1];
+        assert!(network.started.values().all(|started| started == first), "the same cluster");
         assert_eq!(first.1.voters.len(), 3);
-        assert_eq!(town.servers[&1].waiting(), None);
+        assert_eq!(network.servers[&1].waiting(), None);
     }
 
     #[test]
     fn one_alone_starts_at_once_and_none_expected_never() {
-        let mut town = Town::new(&[1], 1);
-        town.round(&[candidate(1, 1)]);
-        assert_eq!(town.started.len(), 1);
-        let mut town = Town::new(&[1], 0);
-        town.round(&[candidate(1, 0)]);
-        assert!(town.started.is_empty());
-        assert!(town.servers[&1].waiting().unwrap().contains("waiting to be added"));
+        let mut network = Network::new(&[1], 1);
+        network.round(&[candidate(1, 1)]);
+        assert_eq!(network.started.len(), 1);
+        let mut network = Network::new(&[1], 0);
+        network.round(&[candidate(1, 0)]);
+        assert!(network.started.is_empty());
+        assert!(network.servers[&1].waiting().unwrap().contains("waiting to be added"));
     }
 
     #[test]
     fn state_a_candidate_too_many_or_another_number_prevent() {
         let check = |extra: Candidate, reason: &str| {
-            let mut town = Town::new(&[1, 2, 3], 3);
+            let mut network = Network::new(&[1, 2, 3], 3);
             for _ in 0..3 {
-                town.round(&[candidate(1, 3), candidate(2, 3), candidate(3, 3), extra]);
+                network.round(&[candidate(1, 3), candidate(2, 3), candidate(3, 3), extra]);
             }
-            assert!(town.started.is_empty() && town.disks.is_empty(), "{reason}");
-            assert!(town.servers[&2].waiting().unwrap().contains(reason), "{:?}", town.servers[&2].waiting());
+            assert!(network.started.is_empty() && network.disks.is_empty(), "{reason}");
+            assert!(network.servers[&2].waiting().unwrap().contains(reason), "{:?}", network.servers[&2].waiting());
         };
         check(Candidate { algorithm: Algorithm::Paxos, ..candidate(4, 3) }, r#"consensus = "paxos", this one "raft""#);
         let of_paxos = Some(Algorithm::Paxos.cluster_id(Uuid::max(), 3));
@@ -578,71 +578,74 @@ mod tests {
 
     #[test]
     fn the_rest_start_when_the_proposer_dies_after_the_promises() {
-        let mut town = Town::new(&[1, 2, 3], 3);
+        let mut network = Network::new(&[1, 2, 3], 3);
         let all = [candidate(1, 3), candidate(2, 3), candidate(3, 3)];
         // 2 and 3 receive the proposal, but their messages are lost; then the proposer dies.
-        town.mute = BTreeSet::from([2, 3]);
-        town.round(&all);
-        town.round(&all);
-        assert!(town.disks.len() == 3 && town.started.is_empty());
-        town.down.insert(1);
-        town.mute.clear();
-        town.round(&all[1..]);
-        assert_eq!(town.started.keys().copied().collect::<Vec<_>>(), [2, 3]);
-        let (cluster, members) = town.started[&2].clone();
+        network.mute = BTreeSet::from([2, 3]);
+        network.round(&all);
+        network.round(&all);
+        assert!(network.disks.len() == 3 && network.started.is_empty());
+        network.down.insert(1);
+        network.mute.clear();
+        network.round(&all[1..]);
+        assert_eq!(network.started.keys().copied().collect::<Vec<_>>(), [2, 3]);
+        let (cluster, members) = network.started[&2].clone();
         // The proposer comes back with its promise; one Raft message of that cluster is enough to start it.
-        town.restart(1, 3);
-        let out = town.servers.get_mut(&1).unwrap().heard(cluster);
-        town.carry(1, out);
-        assert_eq!(town.started[&1], (cluster, members));
+        network.restart(1, 3);
+        let out = network.servers.get_mut(&1).unwrap().heard(cluster);
+        network.deliver(1, out);
+        assert_eq!(network.started[&1], (cluster, members));
     }
 
     #[test]
     fn a_refusal_frees_those_who_promised_a_dead_proposer() {
-        let mut town = Town::new(&[1, 2, 3], 3);
+        let mut network = Network::new(&[1, 2, 3], 3);
         let all = [candidate(1, 3), candidate(2, 3), candidate(3, 3)];
-        town.down.insert(3);
-        town.round(&all);
-        town.round(&all);
-        assert!(town.servers[&2].waiting().unwrap().contains(&member(3).node.to_string()), "names the missing server");
-        town.down = BTreeSet::from([1]);
+        network.down.insert(3);
+        network.round(&all);
+        network.round(&all);
+        assert!(
+            network.servers[&2].waiting().unwrap().contains(&member(3).node.to_string()),
+            "names the missing server"
+        );
+        network.down = BTreeSet::from([1]);
         for _ in 0..35 {
-            town.round(&all[1..]);
+            network.round(&all[1..]);
         }
-        assert_eq!(town.servers[&2].promise.promised, None, "freed by the refusal of 3");
-        assert!(town.started.is_empty());
+        assert_eq!(network.servers[&2].promise.promised, None, "freed by the refusal of 3");
+        assert!(network.started.is_empty());
         // A new third server forms a cluster with the other two; the old proposer then learns that its proposal is
         // dead.
-        town.servers.insert(4, Bootstrap::new(member(4), 3, Algorithm::Raft, None).unwrap());
+        network.servers.insert(4, Bootstrap::new(member(4), 3, Algorithm::Raft, None).unwrap());
         for _ in 0..4 {
-            town.round(&[candidate(2, 3), candidate(3, 3), candidate(4, 3)]);
+            network.round(&[candidate(2, 3), candidate(3, 3), candidate(4, 3)]);
         }
-        assert_eq!(town.started.keys().copied().collect::<Vec<_>>(), [2, 3, 4]);
-        town.restart(1, 3);
+        assert_eq!(network.started.keys().copied().collect::<Vec<_>>(), [2, 3, 4]);
+        network.restart(1, 3);
         let mut with_cluster = [candidate(1, 3), candidate(2, 3), candidate(3, 3), candidate(4, 3)];
-        with_cluster[1].cluster = Some(town.started[&2].0);
-        town.round(&with_cluster);
-        town.round(&with_cluster);
-        assert!(!town.started.contains_key(&1));
-        assert_eq!(town.servers[&1].promise.promised, None);
+        with_cluster[1].cluster = Some(network.started[&2].0);
+        network.round(&with_cluster);
+        network.round(&with_cluster);
+        assert!(!network.started.contains_key(&1));
+        assert_eq!(network.servers[&1].promise.promised, None);
     }
 
     #[test]
     fn an_emptied_member_neither_completes_nor_kills_a_proposal() {
-        let mut town = Town::new(&[1, 2, 3], 3);
+        let mut network = Network::new(&[1, 2, 3], 3);
         let all = [candidate(1, 3), candidate(2, 3), candidate(3, 3)];
-        town.mute = BTreeSet::from([2, 3]);
-        town.round(&all);
-        town.round(&all);
-        town.mute.clear();
+        network.mute = BTreeSet::from([2, 3]);
+        network.round(&all);
+        network.round(&all);
+        network.mute.clear();
         let emptied = Member { engine: EngineId(999), node: member(3).node };
-        town.servers.insert(3, Bootstrap::new(emptied, 3, Algorithm::Raft, None).unwrap());
+        network.servers.insert(3, Bootstrap::new(emptied, 3, Algorithm::Raft, None).unwrap());
         let new = [all[0], all[1], Candidate { engine: emptied.engine, ..all[2] }];
         for _ in 0..3 {
-            town.round(&new);
+            network.round(&new);
         }
-        assert!(town.started.is_empty());
-        assert!(town.servers[&1].waiting().unwrap().contains(&member(3).engine.to_string()), "names the lost store");
+        assert!(network.started.is_empty());
+        assert!(network.servers[&1].waiting().unwrap().contains(&member(3).engine.to_string()), "names the lost store");
     }
 
     #[test]
@@ -657,7 +660,7 @@ mod tests {
         assert_eq!(joined.receive(asked.clone()), [Output::Send { to: member(1).node, message: refused.clone() }]);
         let mut emptied = Bootstrap::new(member(1), 2, Algorithm::Raft, None).unwrap();
         emptied.promise.promised = Some(foreign.clone());
-        emptied.count_own();
+        emptied.count_known_promises();
         emptied.receive(refused);
         assert!(!emptied.is_bound(), "the refusal frees the proposer");
         joined.joined(foreign.cluster);

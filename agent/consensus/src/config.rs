@@ -7,7 +7,7 @@ pub(super) const ELECTION_TICKS: u32 = 10;
 /// Maximum of [`Config::multiplier`].
 const MULTIPLIER_MAX: u32 = 100;
 /// Maximum number of read-index requests that wait on a leader.
-pub(super) const ASKS_MAX: usize = 4096;
+pub(super) const READ_INDEXES_MAX: usize = 4096;
 /// Maximum number of servers in one configuration.
 pub(super) const MEMBERS_MAX: usize = 256;
 /// Maximum size of the entries that wait for a follower's disk. Beyond it further ones are dropped, and the leader sends

@@ -16,16 +16,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum number of unanswered requests that are tracked.
-const ASKS_MAX: usize = 64;
+const READ_INDEXES_MAX: usize = 64;
 /// Maximum clock drift between two servers: one part in this many.
 const DRIFT: u32 = 50;
 
 /// See the module's page.
 #[derive(Clone, Debug)]
 pub struct Lease {
-    span: Duration,
+    duration: Duration,
     /// When each unanswered request was sent, and in which epoch.
-    asks: BTreeMap<u64, (Instant, u64)>,
+    requests: BTreeMap<u64, (Instant, u64)>,
     until: Option<Instant>,
     epoch: u64,
 }
@@ -34,37 +34,37 @@ impl Lease {
     /// `tick` must be that of the engine. The multiplier has no effect.
     pub fn new(tick: Duration, _multiplier: u32) -> Self {
         // A voter also counts the tick during which the request arrived, hence one less.
-        let span = tick * (ELECTION_TICKS - 1);
-        Self { span: span - span / DRIFT, asks: BTreeMap::new(), until: None, epoch: 0 }
+        let duration = tick * (ELECTION_TICKS - 1);
+        Self { duration: duration - duration / DRIFT, requests: BTreeMap::new(), until: None, epoch: 0 }
     }
 
-    /// A request is about to be sent. `ask` must increase with every call.
-    pub fn asked(&mut self, ask: u64, status: &Status, now: Instant) {
+    /// A request is about to be sent. `request_id` must increase with every call.
+    pub fn asked(&mut self, request_id: u64, status: &Status, now: Instant) {
         self.observe(status);
         if !status.leading {
             return;
         }
-        while self.asks.len() >= ASKS_MAX {
-            self.asks.pop_first();
+        while self.requests.len() >= READ_INDEXES_MAX {
+            self.requests.pop_first();
         }
-        self.asks.insert(ask, (now, status.epoch));
+        self.requests.insert(request_id, (now, status.epoch));
     }
 
     /// When this request was sent, unless it was answered or dropped.
-    pub fn asked_at(&self, ask: u64) -> Option<Instant> {
-        self.asks.get(&ask).map(|(at, _)| *at)
+    pub fn asked_at(&self, request_id: u64) -> Option<Instant> {
+        self.requests.get(&request_id).map(|(at, _)| *at)
     }
 
     /// A request was answered. Returns the time until which default reads need no request.
-    pub fn answered(&mut self, ask: u64, status: &Status) -> Option<Instant> {
+    pub fn answered(&mut self, request_id: u64, status: &Status) -> Option<Instant> {
         self.observe(status);
-        let (at, epoch) = self.asks.remove(&ask)?;
+        let (at, epoch) = self.requests.remove(&request_id)?;
         // A request also confirms leadership at every earlier moment, so older ones add nothing.
-        self.asks = self.asks.split_off(&ask);
+        self.requests = self.requests.split_off(&request_id);
         if !status.leading || epoch != status.epoch {
             return None;
         }
-        self.until = self.until.max(Some(at + self.span));
+        self.until = self.until.max(Some(at + self.duration));
         self.until(status)
     }
 
@@ -76,7 +76,7 @@ impl Lease {
 
     /// Members changed: the quorum that answered may not be the one that elects the next leader.
     pub fn void(&mut self) {
-        self.asks.clear();
+        self.requests.clear();
         self.until = None;
     }
 
@@ -125,9 +125,9 @@ mod tests {
         lease.asked(2, &leading(4), now);
         lease.void();
         assert_eq!(lease.answered(2, &leading(4)), None, "the members changed in between");
-        for ask in 3..1000 {
-            lease.asked(ask, &leading(4), now);
+        for request_id in 3..1000 {
+            lease.asked(request_id, &leading(4), now);
         }
-        assert!(lease.asks.len() <= ASKS_MAX);
+        assert!(lease.requests.len() <= READ_INDEXES_MAX);
     }
 }

@@ -50,7 +50,7 @@ pub use config::Config;
 pub use lictor_catalog::Index;
 
 use bytes::Bytes;
-use config::{ASKS_MAX, HEARTBEAT_TICKS, MEMBERS_MAX, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX};
+use config::{HEARTBEAT_TICKS, MEMBERS_MAX, READ_INDEXES_MAX, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX};
 use lictor_base::rng::Rng;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

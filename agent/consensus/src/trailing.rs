@@ -46,7 +46,7 @@ impl Trailing {
     }
 
     /// Notes a message of a peer, which shows that its log reaches at least this index.
-    pub(crate) fn hear(&mut self, from: Peer, index: u64) {
+    pub(crate) fn record_progress(&mut self, from: Peer, index: u64) {
         if let Some(recipient) = self.recipients.get_mut(&from) {
             recipient.position = recipient.position.max(index);
             recipient.silent_ticks = 0;
@@ -91,7 +91,7 @@ mod tests {
         let mut trailing = after_snapshot_at_100();
         let sizes = repeat_n(1, 1000);
         for (reached, snapshot, kept) in [(0, 105, 10), (100, 200, 100), (250, 300, 50), (395, 400, 10), (0, 500, 10)] {
-            trailing.hear(PEER, reached);
+            trailing.record_progress(PEER, reached);
             assert_eq!(trailing.count(snapshot, &sizes), kept, "at {snapshot}");
         }
     }
@@ -108,7 +108,7 @@ mod tests {
         let mut trailing = after_snapshot_at_100();
         let sizes = repeat_n(1, 1000);
         for _ in 0..2 {
-            trailing.hear(PEER, 0);
+            trailing.record_progress(PEER, 0);
             (0..SILENT_TICKS_MAX).for_each(|_| trailing.tick());
             assert_eq!(trailing.count(200, &sizes), 100);
         }

@@ -36,54 +36,54 @@ pub const TURN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
 /// elect.
-const OFFER_INTERVAL: Duration = Duration::from_secs(1);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of members that joined in one turn and get a log line each; more are logged as a count.
 const JOINED_LINES_MAX: usize = 64;
 /// Time reserved for leaving gossip, even if this server still leads or votes.
-const FAREWELL_TIME: Duration = Duration::from_secs(5);
+const GOSSIP_LEAVE_TIME: Duration = Duration::from_secs(5);
 
 /// See the module documentation.
 pub struct Agent {
     facts: Arc<Facts>,
     /// The configuration as last read.
-    shown: Arc<str>,
+    debug_config: Arc<str>,
     /// Number of local views so far.
-    views: u64,
+    view_version: u64,
     gossip: Gossip,
     wan: Option<WanPool>,
     role: Option<Role>,
     owned: crate::owned::Owned,
     members: Arc<[Member]>,
     /// With those of other clusters that it was joined with.
-    listed: Arc<[Member]>,
+    listed_members: Arc<[Member]>,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
-    leaving: Option<Leaving>,
+    leaving: Option<PendingLeave>,
     /// RPC addresses of the living servers.
     servers: BTreeSet<SocketAddr>,
     /// What the current tags say about this server.
-    tagged: Option<(OwnServer, ClusterTags)>,
+    server_tags: Option<(OwnServer, ClusterTags)>,
     /// This server has caught up and knows a leader.
     serves: bool,
     local_changed: bool,
-    heard: Heard,
+    user_events: Heard,
     /// Sent after the view they refer to is published.
     answers: Vec<Effect>,
     counts: Counts,
     monitor: ConditionMonitor,
     /// The value of [`CONDITION_TAG`].
-    announced: String,
+    condition_tag: String,
     /// The last member that was logged for using this server's node ID.
     duplicate: Option<SocketAddr>,
-    ending: Option<Ending>,
+    exit_reason: Option<Ending>,
 }
 
 /// A leave under way, and the requests to answer when it is done.
-struct Leaving {
+struct PendingLeave {
     tickets: Vec<Ticket>,
     deadline: Instant,
     /// When leadership is offered next; an offer that was not taken is repeated.
-    next_offer: Instant,
+    next_transfer: Instant,
 }
 
 /// The parts of an agent.
@@ -101,31 +101,31 @@ impl Agent {
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }
-        let tagged = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
+        let server_tags = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
         let members: Arc<[Member]> = gossip.members().into();
         Self {
-            shown: Arc::clone(&facts.config.debug),
-            views: 0,
+            debug_config: Arc::clone(&facts.config.debug),
+            view_version: 0,
             facts,
             gossip,
             wan: None,
             role,
             owned,
-            listed: Arc::clone(&members),
+            listed_members: Arc::clone(&members),
             members,
             joins: BTreeSet::new(),
             leaving: None,
             servers: BTreeSet::new(),
-            tagged,
+            server_tags,
             serves: false,
             local_changed: true,
-            heard: Heard::default(),
+            user_events: Heard::default(),
             answers: Vec::new(),
             counts: Counts::default(),
             monitor: ConditionMonitor::default(),
-            announced: String::new(),
+            condition_tag: String::new(),
             duplicate: None,
-            ending: None,
+            exit_reason: None,
         }
     }
 
@@ -133,7 +133,7 @@ impl Agent {
     #[doc(hidden)]
     pub fn set_wan(&mut self, wan: WanPool, now: Instant) {
         self.wan = Some(wan);
-        self.retag(now);
+        self.update_tags(now);
     }
 
     /// When [`Agent::finish`] has to be called even if nothing happens.
@@ -189,18 +189,18 @@ impl Agent {
             Event::StoreFull { .. } => self.with_role(|role| role.with_replica(|replica| replica.disk_full())),
             Event::Write { ticket, command } => match &mut self.role {
                 Some(role) => role.write(ticket, command, now, effects),
-                None => effects.push(not_here(ticket)),
+                None => effects.push(no_leader(ticket)),
             },
             Event::ReadIndex { ticket } => match &mut self.role {
                 Some(role) => role.read_index(ticket, now, effects),
-                None => effects.push(not_here(ticket)),
+                None => effects.push(no_leader(ticket)),
             },
             Event::Act { ticket, act } => self.act(now, ticket, act, effects),
             Event::Probed { run, outcome } => self.owned.probed(now, run, &outcome),
             Event::Persisted { ticket, failed } => self.owned.persisted(now, ticket, failed),
             Event::Configure { ticket, owned, shown } => {
                 self.owned.configure(now, *owned);
-                self.shown = shown;
+                self.debug_config = shown;
                 self.answers.push(Effect::Answer { ticket, answer: Answer::Done });
             }
             Event::Fetched { ticket, rows } => self.owned.fetched(now, ticket, rows),
@@ -258,8 +258,8 @@ impl Agent {
                 effects.push(done);
             }
             Act::AnnounceConditions(names) => {
-                self.announced = names;
-                self.retag(now);
+                self.condition_tag = names;
+                self.update_tags(now);
                 effects.push(done);
             }
             Act::Protect(services) => {
@@ -272,15 +272,15 @@ impl Agent {
             }
             Act::TransferLeadership(to) => match &mut self.role {
                 Some(role) => role.transfer_leadership(ticket, to, now, effects),
-                None => effects.push(not_here(ticket)),
+                None => effects.push(no_leader(ticket)),
             },
             Act::RemoveServer(node) => match &mut self.role {
                 Some(role) => role.remove_server(ticket, node, now, effects),
-                None => effects.push(not_here(ticket)),
+                None => effects.push(no_leader(ticket)),
             },
             Act::Upgrade(order) => match &mut self.role {
                 Some(role) => role.upgrade(ticket, order, now, effects),
-                None => effects.push(not_here(ticket)),
+                None => effects.push(no_leader(ticket)),
             },
             Act::Recover(confirm) => match (&mut self.role, confirm) {
                 (Some(role), Some(confirm)) => role.recover(ticket, &confirm, effects),
@@ -305,23 +305,23 @@ impl Agent {
             tracing::info!("leaving the cluster");
         }
         let deadline = now + LEAVE_TIMEOUT;
-        let leaving = Leaving { tickets: Vec::new(), deadline, next_offer: now };
+        let leaving = PendingLeave { tickets: Vec::new(), deadline, next_transfer: now };
         self.leaving.get_or_insert(leaving).tickets.push(ticket);
         // The leader is about to remove this node from the catalog: nothing may register it again.
         self.owned.stop_syncing();
-        self.begin_to_leave(now, effects);
+        self.continue_leave(now, effects);
     }
 
     /// A leader hands over before it leaves, so that writes do not stop for an election. A voter is removed from the
     /// voters first, so that the others keep a quorum.
-    fn begin_to_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+    fn continue_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(leaving) = &mut self.leaving else { return };
-        let offer = now >= leaving.next_offer;
-        if offer {
-            leaving.next_offer = now + OFFER_INTERVAL;
+        let may_transfer = now >= leaving.next_transfer;
+        if may_transfer {
+            leaving.next_transfer = now + TRANSFER_INTERVAL;
         }
-        let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(offer, now, effects));
-        if !waits || now + FAREWELL_TIME >= leaving.deadline {
+        let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(may_transfer, now, effects));
+        if !waits || now + GOSSIP_LEAVE_TIME >= leaving.deadline {
             self.gossip.leave(now);
             self.wan.iter_mut().for_each(|wan| wan.leave(now));
         }
@@ -339,19 +339,19 @@ impl Agent {
         self.drain_gossip(now, effects);
         if let Some(role) = &mut self.role {
             if let Err(diverging) = role.finish(now, effects) {
-                self.ending = Some(Ending::Fatal(diverging.to_string()));
+                self.exit_reason = Some(Ending::Fatal(diverging.to_string()));
             }
             let serves = role.serves();
             let given_up = role.given_up(now);
             let tags = role.tags();
             let is_current =
-                self.tagged.as_ref().is_some_and(|(own, cluster)| *own == tags && role.has_cluster_tags(cluster));
+                self.server_tags.as_ref().is_some_and(|(own, cluster)| *own == tags && role.has_cluster_tags(cluster));
             if !is_current {
-                self.tagged = Some((tags, role.cluster_tags()));
-                self.retag(now);
+                self.server_tags = Some((tags, role.cluster_tags()));
+                self.update_tags(now);
                 self.drain_gossip(now, effects);
             }
-            self.ending = self.ending.take().or_else(|| given_up.map(Ending::Fatal));
+            self.exit_reason = self.exit_reason.take().or_else(|| given_up.map(Ending::Fatal));
             let served = std::mem::replace(&mut self.serves, serves);
             if serves && !served {
                 self.owned.server_known(now);
@@ -362,31 +362,31 @@ impl Agent {
         }
         self.local_changed |= self.owned.finish(now, effects);
         if self.monitor.is_due(now) {
-            self.examine(now, effects);
+            self.update_conditions(now, effects);
         }
         if self.leaving.is_some() {
-            self.begin_to_leave(now, effects);
+            self.continue_leave(now, effects);
             self.drain_gossip(now, effects);
         }
         if self.wan.as_mut().is_some_and(|wan| wan.finish(now, &self.members, effects)) {
-            self.retag(now);
+            self.update_tags(now);
             self.drain_gossip(now, effects);
         }
         if self.leaving.as_ref().is_some_and(|leaving| now >= leaving.deadline) {
-            self.gone(effects);
+            self.finish_leave(effects);
         }
         if std::mem::take(&mut self.local_changed) {
             effects.push(Effect::PublishLocal(Arc::new(self.local_view())));
         }
         effects.append(&mut self.answers);
         effects.extend(self.owned.answers());
-        if let Some(ending) = self.ending.take() {
-            effects.push(Effect::Exit(ending));
+        if let Some(exit_reason) = self.exit_reason.take() {
+            effects.push(Effect::Exit(exit_reason));
         }
     }
 
     /// Collects the conditions of the parts.
-    fn examine(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+    fn update_conditions(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
@@ -406,31 +406,33 @@ impl Agent {
                 Output::Packet { to, bytes } => effects.push(Effect::Packet { to, bytes }),
                 Output::Dial { to, dial, body } => effects.push(Effect::Dial { to, dial, body }),
                 Output::Changed => changed = true,
-                Output::Event(event) => self.note(&event, joined > JOINED_LINES_MAX),
-                Output::Heard(event) => self.hear(event),
-                Output::Joined { ticket, reached } => self.joined(ticket, Ok(reached)),
+                Output::Event(event) => self.log_member_event(&event, joined > JOINED_LINES_MAX),
+                Output::Heard(event) => self.receive_user_event(event),
+                Output::Joined { ticket, reached } => self.finish_join(ticket, Ok(reached)),
                 // The ticket stays open: gossip keeps trying.
                 Output::JoinWaits { ticket: _, to, reason } => {
                     tracing::warn!("{to} does not admit this agent yet: {reason}");
                 }
                 Output::JoinFailed { ticket, failures } => {
                     let causes: Vec<String> = failures.iter().map(|(to, cause)| format!("{to}: {cause}")).collect();
-                    self.joined(ticket, Err(causes.join("; ")));
+                    self.finish_join(ticket, Err(causes.join("; ")));
                 }
                 Output::Conflict { name, first, second } => {
                     tracing::warn!("{name:?} is the name of two live members, at {first} and {second}: rename one");
                 }
-                Output::Clone { id, holder, joiner } => self.duplicate_id(id, holder, joiner, effects),
+                Output::Clone { id, holder, joiner } => self.handle_duplicate_id(id, holder, joiner, effects),
                 Output::Keys { ticket, listed, told } => {
-                    let answer =
-                        Answer::Keys { listed, holders: told.into_iter().map(|one| self.holder(one)).collect() };
+                    let answer = Answer::Keys {
+                        listed,
+                        holders: told.into_iter().map(|one| self.keyring_report(one)).collect(),
+                    };
                     effects.push(Effect::Answer { ticket, answer });
                 }
                 Output::Rekeyed(keys) => {
                     self.wan.iter_mut().for_each(|wan| wan.set_keys(&keys));
                     effects.push(Effect::KeepKeys(keys));
                 }
-                Output::Gone => self.gone(effects),
+                Output::Gone => self.finish_leave(effects),
                 Output::History(history) => effects.push(Effect::KeepHistory(history)),
                 Output::Cluster { lineage, former } => {
                     if let Some(former) = former {
@@ -449,11 +451,11 @@ impl Agent {
     fn update_members(&mut self, now: Instant) {
         self.members = self.gossip.members().into();
         let foreign = self.gossip.foreign_members();
-        self.listed =
+        self.listed_members =
             if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };
         self.local_changed = true;
         let members = Arc::clone(&self.members);
-        let alive = self.alive();
+        let alive = self.alive_count();
         self.with_role(|role| role.members(&members, now));
         self.owned.cluster_size(alive);
         let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
@@ -466,7 +468,7 @@ impl Agent {
 
     /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
     /// verifies its peers: they send their messages to one confirmed address.
-    fn duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr, effects: &mut Vec<Effect>) {
+    fn handle_duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr, effects: &mut Vec<Effect>) {
         let problem = format!(
             "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
              copy of a living one; empty it, or stop the other agent"
@@ -474,19 +476,21 @@ impl Agent {
         if self.role.as_ref().is_none_or(Role::trusts_gossip) {
             // Restarted by a supervisor, it would replace the original at that one's next restart, with an outdated log.
             effects.extend(self.role.as_ref().is_some_and(Role::is_returning).then_some(Effect::MarkDuplicate(holder)));
-            self.ending = Some(Ending::Fatal(problem));
+            self.exit_reason = Some(Ending::Fatal(problem));
         } else if self.duplicate.replace(holder) != Some(holder) {
             tracing::error!("{problem}; if you do not know that agent, replace the gossip key");
         }
     }
 
-    /// Counts and logs a change of a member. With `many`, joins were already logged as a count.
-    fn note(&mut self, event: &MemberEvent, many: bool) {
-        let (word, member) = told(event);
+    /// Counts and logs a change of a member. With `joins_summarized`, joins were already logged as a count.
+    fn log_member_event(&mut self, event: &MemberEvent, joins_summarized: bool) {
+        let (word, member) = describe(event);
         match event {
             // Only its tags changed: what matters of them, such as who leads or votes, is logged elsewhere.
             MemberEvent::Updated(_) => tracing::debug!("member {} at {} {word}", member.name, member.address),
-            MemberEvent::Joined(_) if many => tracing::debug!("member {} at {} {word}", member.name, member.address),
+            MemberEvent::Joined(_) if joins_summarized => {
+                tracing::debug!("member {} at {} {word}", member.name, member.address)
+            }
             _ => tracing::info!("member {} at {} {word}", member.name, member.address),
         }
         match event {
@@ -499,42 +503,42 @@ impl Agent {
     }
 
     /// Handles a user event, which may be meant for this node.
-    fn hear(&mut self, event: Arc<UserEvent>) {
+    fn receive_user_event(&mut self, event: Arc<UserEvent>) {
         let (services, _) = self.owned.view();
         tracing::debug!("event {:?} ({}) was received", event.announcement.name, event.id);
-        self.local_changed |= self.heard.hear(event, &self.facts.node_name, &services);
+        self.local_changed |= self.user_events.hear(event, &self.facts.node_name, &services);
     }
 
-    fn holder(&self, KeysTold { id, name, keys }: KeysTold) -> Holder {
+    fn keyring_report(&self, KeysTold { id, name, keys }: KeysTold) -> Holder {
         let member = self.members.iter().find(|member| member.id == id);
         let is_server = member.is_some_and(Member::is_server);
         Holder { name, is_server, keys: keys.map_err(|why| why.to_string()) }
     }
 
-    fn alive(&self) -> usize {
+    fn alive_count(&self) -> usize {
         self.members.iter().filter(|member| member.status == MemberStatus::Alive).count()
     }
 
-    fn joined(&mut self, ticket: Ticket, result: Result<usize, String>) {
+    fn finish_join(&mut self, ticket: Ticket, result: Result<usize, String>) {
         if self.joins.remove(&ticket) {
             self.answers.push(Effect::Answer { ticket, answer: Answer::Joined(result) });
         }
     }
 
-    fn gone(&mut self, effects: &mut Vec<Effect>) {
+    fn finish_leave(&mut self, effects: &mut Vec<Effect>) {
         if let Some(leaving) = self.leaving.take() {
             let tickets = leaving.tickets.into_iter();
             effects.extend(tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::Done }));
-            self.ending = Some(Ending::Left);
+            self.exit_reason = Some(Ending::Left);
         }
     }
 
     /// Updates this agent's tags in gossip.
-    fn retag(&mut self, now: Instant) {
+    fn update_tags(&mut self, now: Instant) {
         let mut tags = own_tags(&self.facts, self.role.as_ref());
         tags.extend(self.wan.iter().flat_map(WanPool::lan_tags));
-        if !self.announced.is_empty() {
-            tags.insert(CONDITION_TAG.to_owned(), self.announced.clone());
+        if !self.condition_tag.is_empty() {
+            tags.insert(CONDITION_TAG.to_owned(), self.condition_tag.clone());
         }
         self.gossip.set_tags(now, tags);
     }
@@ -543,17 +547,17 @@ impl Agent {
     pub fn local_view(&mut self) -> LocalView {
         let (services, checks) = self.owned.view();
         let health_score = self.gossip.counts().unhealthy;
-        self.views += 1;
+        self.view_version += 1;
         LocalView {
-            members: Arc::clone(&self.listed),
+            members: Arc::clone(&self.listed_members),
             services,
             checks,
             node: self.owned.node(),
-            config: Arc::clone(&self.shown),
-            events: self.heard.recent(),
+            config: Arc::clone(&self.debug_config),
+            events: self.user_events.recent(),
             coordinate: self.gossip.coordinate(),
             health_score,
-            version: self.views,
+            version: self.view_version,
         }
     }
 
@@ -584,7 +588,7 @@ pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> 
 }
 
 /// A word for the event, and its member.
-const fn told(event: &MemberEvent) -> (&'static str, &Member) {
+const fn describe(event: &MemberEvent) -> (&'static str, &Member) {
     match event {
         MemberEvent::Joined(member) => ("joined", member),
         MemberEvent::Left(member) => ("left", member),
@@ -594,6 +598,6 @@ const fn told(event: &MemberEvent) -> (&'static str, &Member) {
     }
 }
 
-fn not_here(ticket: Ticket) -> Effect {
+fn no_leader(ticket: Ticket) -> Effect {
     Effect::Answer { ticket, answer: Answer::Unserved(Unserved::NoLeader) }
 }

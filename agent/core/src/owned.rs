@@ -26,30 +26,30 @@ pub struct Settings {
 }
 
 /// Maximum time that the answer to a change waits for the catalog to have it. The change is made either way.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of answers that wait for the catalog; more are sent immediately.
-const UNTOLD_MAX: usize = 1024;
+const PENDING_MAX: usize = 1024;
 /// Maximum time that a drain waits for the servers' decision: enough for an earlier push and its own to wait for a leader.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Log lines about services and checks are those of [`lictor_local`].
-const LOG: &str = "lictor_agent::local";
+const LOG_TARGET: &str = "lictor_agent::local";
 
 type View = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
 
 /// A change that is made, but not yet in the catalog. Its request is answered once servers have it, so that the client
 /// finds what it registered (Consul's `syncChanges`).
-struct Untold {
+struct PendingResponse {
     ticket: Ticket,
     service: Key,
-    until: Instant,
+    expires: Instant,
 }
 
 /// A drain that the servers must accept before it is applied here.
-struct Undecided {
+struct PendingDrain {
     ticket: Ticket,
     change: Change,
-    until: Instant,
+    expires: Instant,
 }
 
 /// See the module documentation.
@@ -58,32 +58,32 @@ pub struct Owned {
     sync: Sync,
     rng: Rng,
     /// Requests whose change is not persisted yet, with its service.
-    waiting: BTreeMap<lictor_local::Ticket, (Ticket, Key, Instant)>,
+    unpersisted: BTreeMap<lictor_local::Ticket, (Ticket, Key, Instant)>,
     /// Requests whose change is not in the catalog yet, the oldest first.
-    untold: Vec<Untold>,
+    unsynced: Vec<PendingResponse>,
     /// Drains by the ticket of their push, the oldest first.
-    undecided: BTreeMap<SyncTicket, Undecided>,
+    pending_drains: BTreeMap<SyncTicket, PendingDrain>,
     /// Requests that wait for the end of a check's run.
-    awaited: Vec<(Ticket, Key)>,
+    awaited_runs: Vec<(Ticket, Key)>,
     local_effects: Vec<LocalEffect>,
     sync_effects: Vec<SyncEffect>,
     answers: Vec<(Ticket, Result<(), Refused>)>,
     changed: bool,
     /// Whether changes can reach the catalog.
-    servers: Servers,
+    servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
-    silent: bool,
+    is_sync_stopped: bool,
 }
 
 /// The servers, as anti-entropy finds them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Servers {
+enum ServerReachability {
     /// None has been reached since the start. Changes wait for one until this time.
-    Awaited(Instant),
+    Unknown(Instant),
     /// The last request to a server was answered.
-    There,
+    Reachable,
     /// The last request to a server failed.
-    Away,
+    Unreachable,
 }
 
 impl Owned {
@@ -107,16 +107,16 @@ impl Owned {
             local: Local::new(Arc::new(node), local),
             sync: Sync::new(sync),
             rng,
-            waiting: BTreeMap::new(),
-            untold: Vec::new(),
-            undecided: BTreeMap::new(),
-            awaited: Vec::new(),
+            unpersisted: BTreeMap::new(),
+            unsynced: Vec::new(),
+            pending_drains: BTreeMap::new(),
+            awaited_runs: Vec::new(),
             local_effects: Vec::new(),
             sync_effects: Vec::new(),
             answers: Vec::new(),
             changed: true,
-            servers: Servers::Awaited(now + TOLD_WITHIN),
-            silent: false,
+            servers: ServerReachability::Unknown(now + SYNC_TIMEOUT),
+            is_sync_stopped: false,
         };
         ports.into_iter().for_each(|ports| owned.local.set_ports(ports, &records));
         owned.define(now, services, checks);
@@ -126,7 +126,7 @@ impl Owned {
 
     fn define(&mut self, now: Instant, services: Vec<ServiceSpec>, checks: Vec<CheckSpec>) {
         for (check, refused) in self.local.define(now, services, checks, &mut self.local_effects) {
-            tracing::error!(target: LOG, "check {:?} of the configuration is left out: {refused}", &*check);
+            tracing::error!(target: LOG_TARGET, "check {:?} of the configuration is left out: {refused}", &*check);
         }
     }
 
@@ -142,10 +142,10 @@ impl Owned {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        let sync = self.sync.deadline().filter(|_| !self.silent);
-        let untold = self.untold.first().map(|untold| untold.until);
-        let undecided = self.undecided.values().next().map(|drain| drain.until);
-        self.local.deadline().into_iter().chain(sync).chain(untold).chain(undecided).min()
+        let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
+        let response = self.unsynced.first().map(|pending| pending.expires);
+        let pending_drains = self.pending_drains.values().next().map(|drain| drain.expires);
+        self.local.deadline().into_iter().chain(sync).chain(response).chain(pending_drains).min()
     }
 
     /// The services and checks as readers see them.
@@ -159,21 +159,21 @@ impl Owned {
 
     pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
         if let Some(service_id) = change.resumes() {
-            self.cancel_undecided(&ServiceId::from(service_id));
+            self.cancel_drains(&ServiceId::from(service_id));
         }
         let Change::Drain(drain) = &change else { return self.apply(now, ticket, change) };
         let Some(command) = self.local.drain_command(now, drain) else { return self.apply(now, ticket, change) };
-        if self.silent || self.undecided.len() >= UNTOLD_MAX {
+        if self.is_sync_stopped || self.pending_drains.len() >= PENDING_MAX {
             return self.answers.push((ticket, Err(Refused::DrainUnconfirmed)));
         }
         let push = self.sync.submit(now, drain.service_id.folded(), command, Credential::Given(drain.token.clone()));
-        self.undecided.insert(push, Undecided { ticket, change, until: now + DECISION_TIMEOUT });
+        self.pending_drains.insert(push, PendingDrain { ticket, change, expires: now + DECISION_TIMEOUT });
         self.sync.local_changed(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
 
     /// Applies a drain that the servers accepted. If they accepted one that is not applied here, because the response
     /// was lost or late, anti-entropy removes its check.
-    fn decided(&mut self, now: Instant, drain: Undecided, pushed: &Pushed) {
+    fn finish_drain(&mut self, now: Instant, drain: PendingDrain, pushed: &Pushed) {
         let refused = match pushed {
             Pushed::Applied(Applied::Refused(refusal)) => Refused::DrainRefused(Box::new(refusal.clone())),
             Pushed::Applied(_) => return self.apply(now, drain.ticket, drain.change),
@@ -183,15 +183,15 @@ impl Owned {
     }
 
     /// A drain must not begin after the request to end it.
-    fn cancel_undecided(&mut self, service_id: &ServiceId) {
+    fn cancel_drains(&mut self, service_id: &ServiceId) {
         let key = service_id.folded();
-        self.abandon_undecided(
-            |undecided| matches!(&undecided.change, Change::Drain(drain) if drain.service_id.folded() == key),
+        self.abandon_drains(
+            |pending| matches!(&pending.change, Change::Drain(drain) if drain.service_id.folded() == key),
         );
     }
 
-    fn abandon_undecided(&mut self, is_abandoned: impl Fn(&Undecided) -> bool) {
-        for (push, drain) in self.undecided.extract_if(.., |_, drain| is_abandoned(drain)) {
+    fn abandon_drains(&mut self, is_abandoned: impl Fn(&PendingDrain) -> bool) {
+        for (push, drain) in self.pending_drains.extract_if(.., |_, drain| is_abandoned(drain)) {
             self.sync.cancel(push);
             self.answers.push((drain.ticket, Err(Refused::DrainUnconfirmed)));
         }
@@ -200,79 +200,82 @@ impl Owned {
     fn apply(&mut self, now: Instant, ticket: Ticket, change: Change) {
         let service = self.local.service_of(&change);
         match self.local.apply(now, change, &mut self.local_effects) {
-            Ok(Acceptance::Done) => self.made(now, ticket, service),
-            Ok(Acceptance::Waiting(persisting)) => drop(self.waiting.insert(persisting, (ticket, service, now))),
+            Ok(Acceptance::Done) => self.respond_after_sync(now, ticket, service),
+            Ok(Acceptance::Waiting(persisting)) => drop(self.unpersisted.insert(persisting, (ticket, service, now))),
             Err(refused) => self.answers.push((ticket, Err(refused))),
         }
     }
 
     pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
-        match (self.waiting.remove(&persisted), result) {
+        match (self.unpersisted.remove(&persisted), result) {
             (Some((ticket, service, since)), Ok(())) => {
                 self.sync.changed_since(&service, since);
-                self.made(now, ticket, service);
+                self.respond_after_sync(now, ticket, service);
             }
             (Some((ticket, ..)), refused) => self.answers.push((ticket, refused)),
             (None, _) => {}
         }
     }
 
-    fn made(&mut self, now: Instant, ticket: Ticket, service: Key) {
-        let until = match self.servers {
-            Servers::Awaited(until) => until,
-            Servers::There => now + TOLD_WITHIN,
-            Servers::Away => now,
+    fn respond_after_sync(&mut self, now: Instant, ticket: Ticket, service: Key) {
+        let expires = match self.servers {
+            ServerReachability::Unknown(expires) => expires,
+            ServerReachability::Reachable => now + SYNC_TIMEOUT,
+            ServerReachability::Unreachable => now,
         };
-        if now < until && self.untold.len() < UNTOLD_MAX {
-            self.untold.push(Untold { ticket, service, until });
+        if now < expires && self.unsynced.len() < PENDING_MAX {
+            self.unsynced.push(PendingResponse { ticket, service, expires });
         } else {
             self.answers.push((ticket, Ok(())));
         }
     }
 
     /// Answers requests whose change is in the catalog, or that have waited long enough.
-    fn answer_told(&mut self, now: Instant) {
+    fn respond_to_synced(&mut self, now: Instant) {
         let sync = &self.sync;
-        let in_vain = self.silent || self.servers == Servers::Away;
-        let told = |untold: &mut Untold| in_vain || untold.until <= now || !sync.owes(&untold.service);
-        self.answers.extend(self.untold.extract_if(.., told).map(|untold| (untold.ticket, Ok(()))));
+        let cannot_sync = self.is_sync_stopped || self.servers == ServerReachability::Unreachable;
+        let is_done =
+            |pending: &mut PendingResponse| cannot_sync || pending.expires <= now || !sync.owes(&pending.service);
+        self.answers.extend(self.unsynced.extract_if(.., is_done).map(|pending| (pending.ticket, Ok(()))));
     }
 
     pub fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
-        let check = self.local.key_of(run);
+        let check = self.local.check_of_run(run);
         self.local.outcome(now, run, outcome, &mut self.local_effects);
-        let Some(check) = check.filter(|_| !self.awaited.is_empty()) else { return };
+        let Some(check) = check.filter(|_| !self.awaited_runs.is_empty()) else { return };
         let service = self.local.service_of_check(&check);
         // A run that was called off is followed by another, unless its check is gone.
         if service.is_none() || *outcome != Outcome::Stopped {
-            let ended: Vec<_> = self.awaited.extract_if(.., |(_, awaited)| *awaited == check).collect();
-            ended.into_iter().for_each(|(ticket, _)| self.made(now, ticket, service.clone().unwrap_or_default()));
+            let ended: Vec<_> = self.awaited_runs.extract_if(.., |(_, awaited)| *awaited == check).collect();
+            ended
+                .into_iter()
+                .for_each(|(ticket, _)| self.respond_after_sync(now, ticket, service.clone().unwrap_or_default()));
         }
     }
 
     /// Runs a check now. The request is answered when the run has ended.
     pub fn run_check(&mut self, now: Instant, ticket: Ticket, id: &CheckId) {
-        let hastened = match self.awaited.len() {
-            UNTOLD_MAX.. => Err(Refused::Busy(UNTOLD_MAX)),
-            _ => self.local.hasten(now, id, &mut self.local_effects),
+        let scheduled = match self.awaited_runs.len() {
+            PENDING_MAX.. => Err(Refused::Busy(PENDING_MAX)),
+            _ => self.local.run_now(now, id, &mut self.local_effects),
         };
-        match hastened {
-            Ok(check) => self.awaited.push((ticket, check)),
+        match scheduled {
+            Ok(check) => self.awaited_runs.push((ticket, check)),
             Err(refused) => self.answers.push((ticket, Err(refused))),
         }
     }
 
     /// Answers requests for checks that are no longer run.
-    fn answer_in_vain(&mut self) {
-        let gone = |(_, check): &mut (Ticket, Key)| !self.local.is_run(check);
+    fn fail_removed_checks(&mut self) {
+        let gone = |(_, check): &mut (Ticket, Key)| !self.local.is_periodic(check);
         let refused = |(ticket, check): (Ticket, Key)| (ticket, Err(Refused::UnknownCheck(check.to_string())));
-        self.answers.extend(self.awaited.extract_if(.., gone).map(refused));
+        self.answers.extend(self.awaited_runs.extract_if(.., gone).map(refused));
     }
 
     /// Sets the time of day.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
-        self.local.dated(unix_ms_at_zero);
+        self.local.set_wall_clock(unix_ms_at_zero);
     }
 
     /// Number of checks whose status keeps changing.
@@ -281,7 +284,7 @@ impl Owned {
     }
 
     pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<Fetched>) {
-        self.servers = if rows.is_some() { Servers::There } else { Servers::Away };
+        self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
         let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));
         self.sync.fetched(now, ticket, rows, &mut self.local, &mut self.rng, &mut self.sync_effects);
         // Publishes what was taken over from the catalog.
@@ -289,10 +292,11 @@ impl Owned {
     }
 
     pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: Pushed) {
-        self.servers = if pushed == Pushed::Failed { Servers::Away } else { Servers::There };
+        self.servers =
+            if pushed == Pushed::Failed { ServerReachability::Unreachable } else { ServerReachability::Reachable };
         // Before anti-entropy learns of the check, which it would remove.
-        if let Some(drain) = self.undecided.remove(&ticket) {
-            self.decided(now, drain, &pushed);
+        if let Some(drain) = self.pending_drains.remove(&ticket) {
+            self.finish_drain(now, drain, &pushed);
         }
         let result = match pushed {
             Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
@@ -318,12 +322,12 @@ impl Owned {
 
     /// No server could be reached: changes are answered at once until one can.
     pub const fn servers_away(&mut self) {
-        self.servers = Servers::Away;
+        self.servers = ServerReachability::Unreachable;
     }
 
     /// There is a server that can be reached, perhaps a new one.
     pub fn server_known(&mut self, now: Instant) {
-        self.servers = Servers::There;
+        self.servers = ServerReachability::Reachable;
         self.sync.server_appeared(now, &mut self.rng);
         self.sync.leader_known(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
@@ -335,7 +339,7 @@ impl Owned {
 
     /// From now on the catalog is neither read nor written.
     pub const fn stop_syncing(&mut self) {
-        self.silent = true;
+        self.is_sync_stopped = true;
     }
 
     /// Updates the node's network coordinate.
@@ -353,21 +357,21 @@ impl Owned {
         if self.local.deadline().is_some_and(|deadline| deadline <= now) {
             self.local.timer(now, &mut self.local_effects);
         }
-        self.answer_in_vain();
-        self.abandon_undecided(|drain| drain.until <= now);
+        self.fail_removed_checks();
+        self.abandon_drains(|drain| drain.expires <= now);
         for effect in std::mem::take(&mut self.local_effects) {
             match effect {
                 LocalEffect::Persist { ticket, writes } => effects.push(Effect::Persist { ticket, writes }),
                 LocalEffect::Start { run, check: _, probe } => effects.push(Effect::Probe { run, probe }),
                 LocalEffect::Stop(run) => effects.push(Effect::StopProbe { run }),
                 LocalEffect::Changed => self.changed = true,
-                LocalEffect::Warn(text) => tracing::warn!(target: LOG, "{text}"),
+                LocalEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
             }
         }
         let changed = std::mem::take(&mut self.changed);
-        if self.silent {
+        if self.is_sync_stopped {
             self.sync_effects.clear();
-            self.answer_told(now);
+            self.respond_to_synced(now);
             return changed;
         }
         if changed {
@@ -376,22 +380,22 @@ impl Owned {
         if self.sync.deadline().is_some_and(|deadline| deadline <= now) {
             self.sync.timer(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
         }
-        self.answer_told(now);
-        let mut told_place = false;
+        self.respond_to_synced(now);
+        let mut has_new_coordinate = false;
         for effect in self.sync_effects.drain(..) {
             match effect {
                 SyncEffect::Fetch { ticket, known } => effects.push(Effect::Fetch { ticket, known }),
                 SyncEffect::Push { ticket, command, credential } => {
                     // Readers see the coordinate that is written to the catalog.
-                    told_place |= matches!(command, Command::Coordinate(_));
+                    has_new_coordinate |= matches!(command, Command::Coordinate(_));
                     effects.push(Effect::Push { ticket, command, credential });
                 }
                 SyncEffect::Told(after) => effects.push(Effect::Told { after }),
-                SyncEffect::Info(text) => tracing::info!(target: LOG, "{text}"),
-                SyncEffect::Warn(text) => tracing::warn!(target: LOG, "{text}"),
+                SyncEffect::Info(text) => tracing::info!(target: LOG_TARGET, "{text}"),
+                SyncEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
             }
         }
-        changed || told_place
+        changed || has_new_coordinate
     }
 
     /// Answers to changes that were made or refused, to be sent after the change was published.
@@ -452,15 +456,15 @@ mod tests {
             }
         }
         assert!(answered(&finish(&mut owned, now)));
-        assert_eq!(owned.untold.len(), 0);
+        assert_eq!(owned.unsynced.len(), 0);
     }
 
     #[test]
     fn what_no_server_takes_in_time_is_answered() {
         let (mut owned, now) = asked();
-        let until = owned.deadline().expect("the end of the wait");
-        assert_eq!(until, now + TOLD_WITHIN);
-        assert!(answered(&finish(&mut owned, until)));
+        let expires = owned.deadline().expect("the end of the wait");
+        assert_eq!(expires, now + SYNC_TIMEOUT);
+        assert!(answered(&finish(&mut owned, expires)));
     }
 
     fn pass(owned: &mut Owned, now: Instant) -> bool {
@@ -483,7 +487,7 @@ mod tests {
         assert!(pass(&mut owned, now), "and those of its checks");
         owned.server_known(now);
         assert!(!pass(&mut owned, now), "a server is there again");
-        let long_after = now + TOLD_WITHIN * 2;
+        let long_after = now + SYNC_TIMEOUT * 2;
         let (mut alone, _) = asked();
         alone.change(long_after, 1, Change::RegisterService { spec: spec(), replace_checks: false });
         assert!(answered(&finish(&mut alone, long_after)), "no server was ever reached");

@@ -32,7 +32,7 @@ const DATACENTERS_MAX: usize = 256;
 /// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
 const OWN_JOIN: Ticket = Ticket::MAX;
 const JOIN_INTERVAL: Duration = Duration::from_secs(30);
-const LOG: &str = "lictor_core::agent";
+const LOG_TARGET: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
 pub fn has_pool(member: &Member) -> bool {
@@ -105,8 +105,8 @@ impl WanPool {
     }
 
     /// Returns whether there was one.
-    fn forget(&mut self, is_meant: impl Fn(&Member) -> bool) -> bool {
-        let count = self.remembered.extract_if(.., |server| is_meant(server)).count();
+    fn forget(&mut self, matches: impl Fn(&Member) -> bool) -> bool {
+        let count = self.remembered.extract_if(.., |server| matches(server)).count();
         self.is_outdated |= count > 0;
         count > 0
     }
@@ -207,7 +207,7 @@ impl WanPool {
                 Output::Event(MemberEvent::Reaped(server))
                     if server.status == MemberStatus::Dead && self.is_remote(&server) =>
                 {
-                    tracing::info!(target: LOG, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
+                    tracing::info!(target: LOG_TARGET, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
                     self.remembered.push(server);
                     changed = true;
                 }
@@ -274,16 +274,16 @@ impl WanPool {
             Output::Event(MemberEvent::Left(member)) => ("left", member),
             Output::Event(MemberEvent::Failed(member)) => ("failed", member),
             Output::JoinWaits { to, reason, .. } => {
-                return tracing::warn!(target: LOG, "{to} does not admit this server to the WAN yet: {reason}");
+                return tracing::warn!(target: LOG_TARGET, "{to} does not admit this server to the WAN yet: {reason}");
             }
             Output::Conflict { name, first, second } => {
-                return tracing::warn!(target: LOG, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
+                return tracing::warn!(target: LOG_TARGET, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
             }
             _ => return,
         };
         // The LAN reports this datacenter's servers.
         if self.is_remote(&member) {
-            tracing::info!(target: LOG, "WAN member {} at {} {word}", member.name, member.address);
+            tracing::info!(target: LOG_TARGET, "WAN member {} at {} {word}", member.name, member.address);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Alias checks of this agent's own services: each follows another one, or the node.
 
-use super::admit::second_of;
 use super::effect::Effect;
 use super::state::{Key, Local, OwnedCheck};
+use super::validate::second_of;
 use crate::checks::{CheckSpec, Kind, alias};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
@@ -18,28 +18,28 @@ pub(super) fn target_of(spec: &CheckSpec) -> Option<Key> {
 }
 
 impl Local {
-    pub(super) fn forget_alias(&mut self, key: &Key, check: &OwnedCheck) {
+    pub(super) fn remove_alias(&mut self, key: &Key, check: &OwnedCheck) {
         if let Some(target) = check.spec.as_deref().and_then(target_of) {
             self.aliases.remove(&(target, Key::clone(key)));
         }
     }
 
     /// Updates the aliases of what has changed, and those that follow them in turn.
-    pub(super) fn follow(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+    pub(super) fn update_aliases(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         // Aliases that follow each other settle within as many rounds as there are of them.
         for _ in 0..=self.aliases.len() {
-            let moved = std::mem::take(&mut self.moved);
-            if moved.is_empty() {
+            let stale_alias_targets = std::mem::take(&mut self.stale_alias_targets);
+            if stale_alias_targets.is_empty() {
                 return;
             }
             // The node's own checks, under the empty key, count for each.
-            let due: Vec<Key> = if moved.contains("") {
+            let due: Vec<Key> = if stale_alias_targets.contains("") {
                 self.aliases.iter().map(|(_, check)| Key::clone(check)).collect()
             } else {
-                moved.iter().flat_map(|target| second_of(&self.aliases, target)).cloned().collect()
+                stale_alias_targets.iter().flat_map(|target| second_of(&self.aliases, target)).cloned().collect()
             };
             for check in due {
-                if let Some((status, output)) = self.aliased(&check) {
+                if let Some((status, output)) = self.alias_status(&check) {
                     let output = if self.options.discard_output { String::new() } else { output };
                     self.set_status(now, &check, status, output, effects);
                 }
@@ -48,7 +48,7 @@ impl Local {
     }
 
     /// The status of what an alias follows, and why, in Consul's words.
-    fn aliased(&self, check: &Key) -> Option<(Status, String)> {
+    fn alias_status(&self, check: &Key) -> Option<(Status, String)> {
         let spec = self.checks.get(check)?.spec.as_ref()?;
         let (Kind::Alias { service, .. }, target) = (&spec.kind, target_of(spec)?) else { return None };
         if !self.services.contains_key(&target) {

@@ -1,12 +1,12 @@
 //! Applies changes. Every function here leaves services, checks, timers and the notes for anti-entropy consistent.
 
-use super::admit::{Origin, removal};
 use super::alias::target_of;
 use super::change::{Change, Refused};
 use super::effect::Effect;
 use super::maintenance;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local, OwnedCheck, OwnedService};
+use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
@@ -33,7 +33,7 @@ impl Local {
                 if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
                     return Ok(());
                 }
-                effects.push(Effect::Persist { ticket: None, writes: removal(&id).into() });
+                effects.push(Effect::Persist { ticket: None, writes: check_removal(&id).into() });
                 Err(Refused::NoSuchServiceForCheck(service))
             }
             Change::DeregisterService(id) => {
@@ -82,7 +82,7 @@ impl Local {
         if self.put_maintenance(now, service, reason) {
             return Ok(());
         }
-        effects.push(Effect::Persist { ticket: None, writes: removal(&CheckId::maintenance_of(service)).into() });
+        effects.push(Effect::Persist { ticket: None, writes: check_removal(&CheckId::maintenance_of(service)).into() });
         Err(Refused::UnknownService(service.to_string()))
     }
 
@@ -145,12 +145,12 @@ impl Local {
             return false;
         }
         let old = self.checks.get(&key).cloned();
-        let kept = old.as_ref().filter(|old| old.spec.is_some());
-        let (status, output, since) = match kept {
+        let previous = old.as_ref().filter(|old| old.spec.is_some());
+        let (status, output, since) = match previous {
             Some(old) => (old.row.status, old.row.output.clone(), old.critical_since),
             None => (spec.status.unwrap_or_default(), String::new(), None),
         };
-        let flaps = kept.map(|old| old.flaps).unwrap_or_default();
+        let flaps = previous.map(|old| old.flaps).unwrap_or_default();
         let row = self.labelled(Check {
             id: spec.id.clone(),
             name: spec.name.clone(),
@@ -166,16 +166,16 @@ impl Local {
             ..Check::default()
         });
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
-        let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|held| **held == *spec);
+        let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|existing| **existing == *spec);
         if spec.deregister_after.is_some() {
-            self.watch_for_reaping(now);
+            self.schedule_reaping(now);
         }
         let owned =
             OwnedCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
         self.insert_check(key.clone(), owned);
         self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
-            self.moved.insert(Arc::clone(&target));
+            self.stale_alias_targets.insert(Arc::clone(&target));
             self.aliases.insert((target, Arc::clone(&key)));
         }
         // Registering an unchanged check again must not make it run more often than its interval.
@@ -207,7 +207,7 @@ impl Local {
         self.drains.remove(&key);
         let old = self.checks.insert(Arc::clone(&key), owned);
         if let Some(old) = &old {
-            self.forget_alias(&key, old);
+            self.remove_alias(&key, old);
         }
         if old.as_ref().is_some_and(|old| old.row == row && old.credential() == credential) {
             return;
@@ -232,7 +232,7 @@ impl Local {
 
     pub(super) fn remove_check(&mut self, key: &Key, effects: &mut Vec<Effect>) {
         let Some(old) = self.checks.remove(key) else { return };
-        self.forget_alias(key, &old);
+        self.remove_alias(key, &old);
         self.exposure.is_stale = true;
         self.flapping.remove(key);
         self.drains.remove(key);

@@ -4,7 +4,6 @@
 //! change, the caller passes `Local` to [`Sync::local_changed`], which compares it with the catalog and returns
 //! [`SyncEffect`]s; their results go to [`Sync::fetched`] and [`Sync::pushed`]. Nothing here does I/O.
 
-mod admit;
 mod alias;
 mod change;
 pub mod checks;
@@ -13,7 +12,6 @@ mod credential;
 mod effect;
 mod expose;
 pub mod extension;
-mod heard;
 mod maintenance;
 #[cfg(feature = "malformed")]
 pub mod malformed;
@@ -27,6 +25,8 @@ mod sidecar;
 mod spec;
 mod state;
 mod sync;
+mod user_events;
+mod validate;
 
 #[cfg(test)]
 mod state_tests;
@@ -36,7 +36,6 @@ mod sync_tests;
 pub use change::{Change, Refused};
 pub use credential::Credential;
 pub use effect::{Effect, Ticket, Write};
-pub use heard::Heard;
 pub use maintenance::Drain;
 pub use ports::PortRanges;
 pub use record::{BadRecord, RecordKey, RecordKind};
@@ -45,3 +44,4 @@ pub use spec::tagged_addresses;
 pub use state::Key;
 pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
 pub use sync::{Fetched, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket};
+pub use user_events::Heard;

@@ -3,12 +3,12 @@
 //! A drain is maintenance that may have a deadline, and that another drain replaces. Other maintenance takes precedence:
 //! a drain never changes or ends it, and it replaces a drain.
 
-use super::admit::{Admitted, removal};
 use super::change::{Change, Refused};
 use super::effect::{Effect, Write};
 use super::record::DrainEnd;
 use super::records;
 use super::state::{Key, Local};
+use super::validate::{ChangePlan, check_removal};
 use lictor_base::time::Instant;
 use lictor_catalog::Command;
 use lictor_catalog::model::{Check, CheckId, Secret, ServiceId};
@@ -45,8 +45,8 @@ pub(super) fn key(service_id: &str) -> Key {
     CheckId::maintenance_of(service_id).folded()
 }
 
-fn stored(service_id: &ServiceId, reason: &str, drain: Option<DrainEnd>) -> Admitted {
-    Admitted::Writes(vec![records::drain(service_id, reason, drain)])
+fn persist(service_id: &ServiceId, reason: &str, drain: Option<DrainEnd>) -> ChangePlan {
+    ChangePlan::Writes(vec![records::drain(service_id, reason, drain)])
 }
 
 fn in_maintenance(service_id: &str) -> Refused {
@@ -96,29 +96,33 @@ impl Local {
         Ok(staged.map_or(current, |(_, mode)| mode))
     }
 
-    pub(super) fn admit_maintenance(&self, service_id: &ServiceId, reason: Option<&str>) -> Result<Admitted, Refused> {
+    pub(super) fn validate_maintenance(
+        &self,
+        service_id: &ServiceId,
+        reason: Option<&str>,
+    ) -> Result<ChangePlan, Refused> {
         Ok(match (reason, self.mode_expected(service_id)?) {
-            (Some(_), Mode::Maintenance) | (None, Mode::Serving) => Admitted::Nothing,
-            (Some(reason), _) => stored(service_id, reason, None),
-            (None, _) => Admitted::Writes(removal(&CheckId::maintenance_of(service_id)).into()),
+            (Some(_), Mode::Maintenance) | (None, Mode::Serving) => ChangePlan::Nothing,
+            (Some(reason), _) => persist(service_id, reason, None),
+            (None, _) => ChangePlan::Writes(check_removal(&CheckId::maintenance_of(service_id)).into()),
         })
     }
 
-    pub(super) fn admit_drain(&self, now: Instant, drain: &Drain) -> Result<Admitted, Refused> {
+    pub(super) fn validate_drain(&self, now: Instant, drain: &Drain) -> Result<ChangePlan, Refused> {
         match (self.mode_expected(&drain.service_id)?, drain.duration) {
-            (Mode::Maintenance, None) => Ok(Admitted::Nothing),
+            (Mode::Maintenance, None) => Ok(ChangePlan::Nothing),
             (Mode::Maintenance, Some(_)) => Err(in_maintenance(&drain.service_id)),
             (Mode::Serving | Mode::Drained, duration) => {
                 let end = duration.map_or(DrainEnd::OnRequest, |duration| DrainEnd::At(self.unix_ms(now + duration)));
-                Ok(stored(&drain.service_id, &drain.reason, Some(end)))
+                Ok(persist(&drain.service_id, &drain.reason, Some(end)))
             }
         }
     }
 
-    pub(super) fn admit_end_of_drain(&self, service_id: &ServiceId) -> Result<Admitted, Refused> {
+    pub(super) fn validate_end_of_drain(&self, service_id: &ServiceId) -> Result<ChangePlan, Refused> {
         match self.mode_expected(service_id)? {
             Mode::Maintenance => Err(in_maintenance(service_id)),
-            Mode::Serving | Mode::Drained => self.admit_maintenance(service_id, None),
+            Mode::Serving | Mode::Drained => self.validate_maintenance(service_id, None),
         }
     }
 
@@ -126,7 +130,7 @@ impl Local {
     /// refuse it or change nothing.
     #[doc(hidden)]
     pub fn drain_command(&self, now: Instant, drain: &Drain) -> Option<Command> {
-        let is_needed = drain.min_available > 0 && matches!(self.admit_drain(now, drain), Ok(Admitted::Writes(_)));
+        let is_needed = drain.min_available > 0 && matches!(self.validate_drain(now, drain), Ok(ChangePlan::Writes(_)));
         is_needed.then(|| Command::Drain {
             node: self.node.name.clone(),
             service_id: drain.service_id.clone(),
@@ -149,17 +153,17 @@ impl Local {
         drain: Option<DrainEnd>,
         writes: &mut Vec<Write>,
     ) -> bool {
-        let left = match drain {
+        let remaining = match drain {
             Some(DrainEnd::At(end)) => Some(Duration::from_millis(end.saturating_sub(self.unix_ms(now)))),
             Some(DrainEnd::OnRequest) | None => None,
         };
-        if left == Some(Duration::ZERO) {
-            writes.extend(removal(&key(service_id)));
+        if remaining == Some(Duration::ZERO) {
+            writes.extend(check_removal(&key(service_id)));
             return true;
         }
         let exists = self.put_maintenance(now, service_id, reason);
         if exists && drain.is_some() {
-            self.mark_drain(now, service_id, left);
+            self.mark_drain(now, service_id, remaining);
         }
         exists
     }
@@ -171,7 +175,7 @@ impl Local {
             self.remove_check(&check, effects);
             // A pending write may have replaced the record.
             if self.options.persist && !self.check_expected(&check) {
-                effects.push(Effect::Persist { ticket: None, writes: removal(&check).into() });
+                effects.push(Effect::Persist { ticket: None, writes: check_removal(&check).into() });
             }
         }
     }

@@ -1,12 +1,12 @@
 //! The initial local state: definitions in configuration files, then the records of the last process.
 
-use super::admit::{Origin, removal};
 use super::change::Refused;
 use super::effect::{Effect, Write};
 use super::record::{Record, RecordKey, RecordKind, State};
 use super::sidecar::is_sidecar;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
+use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Kind, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
@@ -30,7 +30,7 @@ impl Local {
         let keys: BTreeSet<Key> = services.iter().map(|spec| spec.service.id.folded()).collect();
         let check_keys: BTreeSet<Key> =
             services.iter().flat_map(|spec| &spec.checks).chain(&checks).map(|check| check.id.folded()).collect();
-        self.forget_undefined(&keys, &check_keys, effects);
+        self.remove_undefined(&keys, &check_keys, effects);
         // Sidecars without a port come last, so that they avoid the ports of all others.
         let (unassigned, services): (Vec<_>, Vec<_>) = services.into_iter().partition(ServiceSpec::needs_port);
         for mut spec in services.into_iter().chain(unassigned) {
@@ -38,27 +38,27 @@ impl Local {
                 effects.push(Effect::Warn(format!("the sidecar {:?} is left out: {why}", spec.service.id)));
                 continue;
             }
-            spec.checks.retain(|check| match self.runnable(check, Origin::File) {
+            spec.checks.retain(|check| match self.ensure_runnable(check, Origin::File) {
                 Ok(()) => true,
                 Err(why) => {
                     refused.push((check.id.clone(), why));
                     false
                 }
             });
-            self.forget_record(RecordKind::Service, &spec.service.id.folded(), effects);
+            self.remove_overridden_record(RecordKind::Service, &spec.service.id.folded(), effects);
             for check in &spec.checks {
-                self.forget_record(RecordKind::Check, &check.id.folded(), effects);
+                self.remove_overridden_record(RecordKind::Check, &check.id.folded(), effects);
             }
             let sidecar = is_sidecar(&spec.service).then(|| spec.service.id.folded());
             self.put_service(now, spec, false, Origin::File, effects);
             sidecar.iter().for_each(|key| self.mark_sidecar(key));
         }
         for spec in checks {
-            if let Err(why) = self.runnable(&spec, Origin::File) {
+            if let Err(why) = self.ensure_runnable(&spec, Origin::File) {
                 refused.push((spec.id, why));
                 continue;
             }
-            self.forget_record(RecordKind::Check, &spec.id.folded(), effects);
+            self.remove_overridden_record(RecordKind::Check, &spec.id.folded(), effects);
             let id = spec.id.clone();
             let service = spec.service_id.to_string();
             if !self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::File, effects) {
@@ -69,32 +69,32 @@ impl Local {
         refused
     }
 
-    fn forget_undefined(&mut self, services: &BTreeSet<Key>, checks: &BTreeSet<Key>, effects: &mut Vec<Effect>) {
+    fn remove_undefined(&mut self, services: &BTreeSet<Key>, checks: &BTreeSet<Key>, effects: &mut Vec<Effect>) {
         let gone = |from_file: bool, key: &Key, defined: &BTreeSet<Key>| from_file && !defined.contains(key);
-        let lost: Vec<Key> = self
+        let undefined: Vec<Key> = self
             .services
             .iter()
             .filter(|(key, owned)| gone(owned.from_file, key, services))
             .map(|(key, _)| Arc::clone(key))
             .collect();
-        for key in &lost {
-            let writes: Vec<Write> = self.checks_of(key).flat_map(|check| removal(check)).collect();
+        for key in &undefined {
+            let writes: Vec<Write> = self.checks_of(key).flat_map(|check| check_removal(check)).collect();
             if self.options.persist && !writes.is_empty() {
                 effects.push(Effect::Persist { ticket: None, writes });
             }
             self.remove_service(key, effects);
         }
-        let lost: Vec<Key> = self
+        let undefined: Vec<Key> = self
             .checks
             .iter()
             .filter(|(key, owned)| gone(owned.from_file, key, checks))
             .map(|(key, _)| Arc::clone(key))
             .collect();
-        lost.iter().for_each(|key| self.remove_check(key, effects));
+        undefined.iter().for_each(|key| self.remove_check(key, effects));
     }
 
     /// Removes the record of a registration that a file has replaced.
-    fn forget_record(&self, kind: RecordKind, key: &Key, effects: &mut Vec<Effect>) {
+    fn remove_overridden_record(&self, kind: RecordKind, key: &Key, effects: &mut Vec<Effect>) {
         let persisted = match kind {
             RecordKind::Service => self.services.get(key).is_some_and(|owned| !owned.from_file),
             RecordKind::Check | RecordKind::CheckState => self.checks.get(key).is_some_and(|owned| !owned.from_file),
@@ -112,7 +112,7 @@ impl Local {
     pub fn restore(&mut self, now: Instant, records: Vec<(String, Vec<u8>)>, effects: &mut Vec<Effect>) {
         let mut checks = Vec::new();
         let mut states = Vec::new();
-        let mut maintained = Vec::new();
+        let mut maintenance_records = Vec::new();
         let mut writes = Vec::new();
         let mut orphans = Vec::new();
         let mut damaged = false;
@@ -131,7 +131,9 @@ impl Local {
                     }
                 }
                 Ok(Record::Check { spec, placement }) => checks.push((*spec, placement)),
-                Ok(Record::Maintenance { service_id, reason, drain }) => maintained.push((service_id, reason, drain)),
+                Ok(Record::Maintenance { service_id, reason, drain }) => {
+                    maintenance_records.push((service_id, reason, drain))
+                }
                 Ok(Record::State(state)) => states.push(state),
                 // `set_ports` has read it.
                 Ok(Record::Ports(_)) => {}
@@ -146,10 +148,10 @@ impl Local {
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }
-        for (service_id, reason, drain) in maintained {
+        for (service_id, reason, drain) in maintenance_records {
             let service = ServiceId::from(service_id);
             if !self.restore_maintenance(now, &service, &reason, drain, &mut writes) {
-                orphans.extend(removal(&CheckId::maintenance_of(&service)));
+                orphans.extend(check_removal(&CheckId::maintenance_of(&service)));
             }
         }
         for state in states {
@@ -181,12 +183,12 @@ impl Local {
         }
         // Scripts may have been disabled since: the record stays on disk in case they are enabled again, but the check
         // does not run.
-        if let Err(why) = self.runnable(&spec, Origin::Api) {
+        if let Err(why) = self.ensure_runnable(&spec, Origin::Api) {
             effects.push(Effect::Warn(format!("the stored check {id:?} is not restored: {why}")));
             return;
         }
         if !self.put_check(now, Arc::new(spec), placement, Origin::Api, effects) {
-            orphans.extend(removal(&id));
+            orphans.extend(check_removal(&id));
         }
     }
 
@@ -202,14 +204,14 @@ impl Local {
             writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
             return;
         };
-        let left = match (&spec.kind, state.expires_ms) {
+        let remaining = match (&spec.kind, state.expires_ms) {
             // A deadline further away than the TTL means that the clock was set back: ignore the status.
             (Kind::Ttl(ttl), Some(expires)) => Some(Duration::from_millis(expires.saturating_sub(now_ms)))
-                .filter(|left| !left.is_zero() && left <= ttl),
+                .filter(|remaining| !remaining.is_zero() && remaining <= ttl),
             (Kind::Ttl(_), None) => None,
             _ => boot.then_some(Duration::ZERO),
         };
-        let Some(left) = left else {
+        let Some(remaining) = remaining else {
             writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
             return;
         };
@@ -221,7 +223,7 @@ impl Local {
         self.touch_check(&row);
         self.runs.start_from(&key, status);
         if matches!(spec.kind, Kind::Ttl(_)) {
-            self.runs.begin(now, &key, spec, Some(left));
+            self.runs.begin(now, &key, spec, Some(remaining));
         }
     }
 }

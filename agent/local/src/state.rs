@@ -8,13 +8,13 @@
 //! Ids are compared regardless of case, as in the catalog: two registrations that are one to the catalog must not fight
 //! over its row.
 
-use super::admit::Admitted;
 use super::change::{Change, Refused};
 use super::effect::{Effect, Ticket, Write};
 use super::expose::Exposure;
 use super::ports::Ports;
 use super::publisher::Publisher;
 use super::record::{Record, RecordKey, RecordKind, State};
+use super::validate::ChangePlan;
 use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{REFUSALS, is_refusal};
@@ -33,14 +33,14 @@ pub type Services = Arc<BTreeMap<ServiceId, Arc<Service>>>;
 pub type ChecksById = Arc<BTreeMap<CheckId, Arc<Check>>>;
 
 /// How often critical services are checked for removal.
-const REAP_EVERY: Duration = Duration::from_secs(30);
+const REAP_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of changes that wait for the disk.
 const STAGED_MAX: usize = 4096;
 
 /// How fast past changes of a status are forgotten where `check_flap_half_life` does not say.
 const FLAP_HALF_LIFE: Duration = Duration::from_secs(60);
 /// The output of a check that is flapping. It does not change, so that the catalog is left in peace.
-const FLAPPING: &str =
+const FLAPPING_OUTPUT: &str =
     "The status changes all the time (flapping). The check keeps its worst status of late until it is steady.";
 
 /// Configuration of local state.
@@ -119,14 +119,14 @@ pub struct Local {
     pub(super) by_service: BTreeSet<(Key, Key)>,
     pub(super) runs: Checks,
     pub(super) staged: BTreeMap<Ticket, Change>,
-    tickets: u64,
+    last_ticket: u64,
     /// Services that changed, or whose checks did, since anti-entropy last looked; the empty key stands for the node's
     /// own checks.
     pub(super) touched: BTreeSet<Key>,
     /// Alias checks, each after the service that it follows.
     pub(super) aliases: BTreeSet<(Key, Key)>,
     /// Services that changed, or whose checks did, since their aliases were updated.
-    pub(super) moved: BTreeSet<Key>,
+    pub(super) stale_alias_targets: BTreeSet<Key>,
     /// Checks whose status keeps changing.
     pub(super) flapping: BTreeSet<Key>,
     /// The maintenance checks that are drains, and when each ends by itself.
@@ -157,10 +157,10 @@ impl Local {
             by_service: BTreeSet::new(),
             runs: Checks::default(),
             staged: BTreeMap::new(),
-            tickets: 0,
+            last_ticket: 0,
             touched: BTreeSet::new(),
             aliases: BTreeSet::new(),
-            moved: BTreeSet::new(),
+            stale_alias_targets: BTreeSet::new(),
             flapping: BTreeSet::new(),
             drains: BTreeMap::new(),
             ports: Ports::default(),
@@ -217,13 +217,13 @@ impl Local {
             self.assign_port(spec)?;
         }
         if let Change::UpdateCheck { id, status, output } = &change {
-            self.update(now, id, *status, output, effects)?;
+            self.update_ttl_check(now, id, *status, output, effects)?;
             self.settle(now, effects);
             return Ok(Acceptance::Done);
         }
-        let writes = match self.admit(now, &change)? {
-            Admitted::Nothing => return Ok(Acceptance::Done),
-            Admitted::Writes(writes) => writes,
+        let writes = match self.validate(now, &change)? {
+            ChangePlan::Nothing => return Ok(Acceptance::Done),
+            ChangePlan::Writes(writes) => writes,
         };
         if !self.options.persist || writes.is_empty() {
             let done = self.commit(now, change, effects);
@@ -233,8 +233,8 @@ impl Local {
         if self.staged.len() >= STAGED_MAX {
             return Err(Refused::Busy(STAGED_MAX));
         }
-        self.tickets += 1;
-        let ticket = Ticket(self.tickets);
+        self.last_ticket += 1;
+        let ticket = Ticket(self.last_ticket);
         self.staged.insert(ticket, change);
         effects.push(Effect::Persist { ticket: Some(ticket), writes });
         Ok(Acceptance::Waiting(ticket))
@@ -270,7 +270,7 @@ impl Local {
             let last = self.checks.get(&key).map(|check| check.row.status);
             match (status, last) {
                 (Some(status), _) => {
-                    let (status, output) = self.damped(now, &key, status, output);
+                    let (status, output) = self.damp_flapping(now, &key, status, output);
                     self.set_status(now, &key, status, output, effects);
                 }
                 (None, Some(last)) => self.set_status(now, &key, last, output, effects),
@@ -336,7 +336,7 @@ impl Local {
         self.changed = true;
         self.touched.insert(Arc::clone(service));
         if !self.aliases.is_empty() {
-            self.moved.insert(Arc::clone(service));
+            self.stale_alias_targets.insert(Arc::clone(service));
         }
     }
 
@@ -344,7 +344,7 @@ impl Local {
     #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
-        self.follow(now, effects);
+        self.update_aliases(now, effects);
         for start in self.runs.start_due(now, self.options.output_max) {
             let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());
             effects.push(Effect::Start { run: start.run, check, probe: start.probe });
@@ -355,7 +355,7 @@ impl Local {
     }
 
     /// Handles the report of a TTL check.
-    fn update(
+    fn update_ttl_check(
         &mut self,
         now: Instant,
         id: &CheckId,
@@ -373,22 +373,22 @@ impl Local {
             head(output, spec.output_max.min(self.options.output_max))
         };
         let before = check.row.status;
-        let (status, output) = self.damped(now, &key, status, output);
+        let (status, output) = self.damp_flapping(now, &key, status, output);
         self.runs.beat(now, &key);
         self.set_status(now, &key, status, output, effects);
         if before == status {
             // The status is the same, but the deadline has moved.
-            self.remember(&key, effects);
+            self.persist_status(&key, effects);
         }
         Ok(())
     }
 
     /// The status and output that a result leads to: a check that is flapping may keep the worst status of late.
-    fn damped(&mut self, now: Instant, key: &Key, status: Status, output: String) -> (Status, String) {
+    fn damp_flapping(&mut self, now: Instant, key: &Key, status: Status, output: String) -> (Status, String) {
         let Some(check) = self.checks.get_mut(key) else { return (status, output) };
         let half_life = self.options.flap_half_life;
-        let counted = if half_life.is_zero() { FLAP_HALF_LIFE } else { half_life };
-        let Some(worst) = check.flaps.count(now, status, counted) else {
+        let counting_half_life = if half_life.is_zero() { FLAP_HALF_LIFE } else { half_life };
+        let Some(worst) = check.flaps.count(now, status, counting_half_life) else {
             self.flapping.remove(key);
             return (status, output);
         };
@@ -400,8 +400,8 @@ impl Local {
         check.critical_since = check.critical_since.map(|_| now);
         // An instance that refuses connections must not be retained.
         match is_refusal(&check.row.kind, &output) {
-            true => (worst, format!("{FLAPPING} Its last result: {}", REFUSALS[0])),
-            false => (worst, FLAPPING.to_owned()),
+            true => (worst, format!("{FLAPPING_OUTPUT} Its last result: {}", REFUSALS[0])),
+            false => (worst, FLAPPING_OUTPUT.to_owned()),
         }
     }
 
@@ -423,19 +423,19 @@ impl Local {
 
     /// Whether a check is run from time to time.
     #[doc(hidden)]
-    pub fn is_run(&self, key: &Key) -> bool {
+    pub fn is_periodic(&self, key: &Key) -> bool {
         self.runs.is_run(key)
     }
 
     /// Sets the time of day.
     #[doc(hidden)]
-    pub const fn dated(&mut self, unix_ms_at_zero: u64) {
+    pub const fn set_wall_clock(&mut self, unix_ms_at_zero: u64) {
         self.options.unix_ms_at_zero = unix_ms_at_zero;
     }
 
     /// The check that this run is of.
     #[doc(hidden)]
-    pub fn key_of(&self, run: Run) -> Option<Key> {
+    pub fn check_of_run(&self, run: Run) -> Option<Key> {
         self.runs.key_of(run)
     }
 
@@ -450,7 +450,7 @@ impl Local {
     /// # Errors
     /// [`Refused`] when it is unknown or never run.
     #[doc(hidden)]
-    pub fn hasten(&mut self, now: Instant, id: &CheckId, effects: &mut Vec<Effect>) -> Result<Key, Refused> {
+    pub fn run_now(&mut self, now: Instant, id: &CheckId, effects: &mut Vec<Effect>) -> Result<Key, Refused> {
         let key = id.folded();
         if !self.checks.contains_key(&key) {
             return Err(Refused::UnknownCheck(id.to_string()));
@@ -475,20 +475,20 @@ impl Local {
         if check.row.status == status && check.row.output == output {
             return;
         }
-        let switched = check.row.status != status;
-        if switched {
+        let has_new_status = check.row.status != status;
+        if has_new_status {
             check.critical_since = (status == Status::Critical).then_some(now);
         }
         check.row = Arc::new(Check { status, output, ..(*check.row).clone() });
         let row = Arc::clone(&check.row);
         self.touch_check(&row);
-        if switched {
-            self.remember(key, effects);
+        if has_new_status {
+            self.persist_status(key, effects);
         }
     }
 
     /// Stores the status of a check, so that a restart does not look like a flap.
-    fn remember(&self, key: &Key, effects: &mut Vec<Effect>) {
+    fn persist_status(&self, key: &Key, effects: &mut Vec<Effect>) {
         let Some(check) = self.checks.get(key).filter(|check| self.options.persist && check.spec.is_some()) else {
             return;
         };
@@ -520,8 +520,8 @@ impl Local {
             check.spec.as_ref().filter(|spec| !spec.service_id.is_empty()).and_then(|spec| spec.deregister_after)
         };
         let limited = self.checks.values().any(|check| limit_of(check).is_some());
-        self.reap_at = limited.then(|| now + REAP_EVERY);
-        let lost: BTreeMap<Key, ServiceId> = self
+        self.reap_at = limited.then(|| now + REAP_INTERVAL);
+        let expired: BTreeMap<Key, ServiceId> = self
             .checks
             .iter()
             .filter(|(key, check)| {
@@ -534,7 +534,7 @@ impl Local {
             })
             .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
             .collect();
-        for (key, id) in lost {
+        for (key, id) in expired {
             let leaving = |change: &Change| matches!(change, Change::DeregisterService(id) if *folded(id) == *key);
             if self.staged.values().any(leaving) {
                 continue;
@@ -548,8 +548,8 @@ impl Local {
         }
     }
 
-    pub(super) fn watch_for_reaping(&mut self, now: Instant) {
-        self.reap_at.get_or_insert(now + REAP_EVERY);
+    pub(super) fn schedule_reaping(&mut self, now: Instant) {
+        self.reap_at.get_or_insert(now + REAP_INTERVAL);
     }
 
     pub(super) fn take_touched(&mut self) -> BTreeSet<Key> {

@@ -23,8 +23,8 @@ use super::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::Command;
-use lictor_catalog::{Coordinate, Node, Refusal, Store};
-use remote::Remote;
+use lictor_catalog::{Coordinate, Refusal, Store};
+use remote::RemoteState;
 use retry::{FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,11 +34,11 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 32;
 /// Maximum backoff after a request that no leader answered; longer in large clusters.
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
-const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
+const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it counts as lost.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of a cluster up to which every member runs a full sync each minute.
-const SCALE_FROM: usize = 128;
+const SCALE_THRESHOLD: usize = 128;
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,7 +100,7 @@ enum Unit {
     /// A service and its checks; the empty key stands for the node's own checks.
     Service(Key),
     /// The node's network coordinate.
-    Place,
+    Coordinate,
 }
 
 /// What a read of this node's rows has brought.
@@ -127,9 +127,9 @@ pub struct Sync {
     options: SyncOptions,
     members: usize,
     /// What the catalog is believed to have; `None` until it was first read.
-    remote: Option<Remote>,
+    remote: Option<RemoteState>,
     /// The fingerprint of the last read, as long as nothing was written since.
-    known: Option<u64>,
+    fingerprint: Option<u64>,
     dirty: BTreeSet<Unit>,
     /// Services with local changes that the catalog does not have yet, since when.
     changed: BTreeMap<Key, Instant>,
@@ -139,12 +139,12 @@ pub struct Sync {
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
     overlapping: Vec<Command>,
-    full_at: Option<Instant>,
+    next_full_sync: Option<Instant>,
     /// Until when a blind agent trusts its own writes.
     blind_until: Instant,
     leader_known: bool,
     /// Outputs whose push is delayed.
-    waiting: Waiting,
+    delayed_outputs: DelayedOutputs,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
     /// The last refusal of each unit, and whether it has recurred since the catalog was last read.
@@ -152,21 +152,21 @@ pub struct Sync {
     retries: Retries,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
-    place: Option<Coordinate>,
-    place_at: Option<Instant>,
+    coordinate: Option<Coordinate>,
+    next_coordinate_sync: Option<Instant>,
     /// Zero at first: the level of a new cluster rises right after an agent may have read it.
     level_delay: Duration,
-    tickets: u64,
+    last_ticket: u64,
 }
 
 /// Checks whose output differs from the catalog's, and when it is pushed.
 #[derive(Debug, Default)]
-struct Waiting {
+struct DelayedOutputs {
     until: BTreeMap<(Key, Key), Instant>,
     order: BTreeSet<(Instant, (Key, Key))>,
 }
 
-impl Waiting {
+impl DelayedOutputs {
     fn remove(&mut self, at: &(Key, Key)) {
         if let Some(until) = self.until.remove(at) {
             self.order.remove(&(until, at.clone()));
@@ -185,25 +185,25 @@ impl Sync {
             options,
             members: 1,
             remote: None,
-            known: None,
+            fingerprint: None,
             dirty: BTreeSet::new(),
             changed: BTreeMap::new(),
             pushes: BTreeMap::new(),
             queued: BTreeMap::new(),
             fetch: None,
             overlapping: Vec::new(),
-            full_at: None,
+            next_full_sync: None,
             blind_until: Instant(0),
             leader_known: false,
-            waiting: Waiting::default(),
+            delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),
             refusals: BTreeMap::new(),
             retries: Retries::default(),
             failures: FailureLog::default(),
-            place: None,
-            place_at: None,
+            coordinate: None,
+            next_coordinate_sync: None,
             level_delay: Duration::ZERO,
-            tickets: 0,
+            last_ticket: 0,
         }
     }
 
@@ -223,30 +223,30 @@ impl Sync {
 
     /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
     pub fn resync(&mut self, now: Instant) {
-        self.known = None;
+        self.fingerprint = None;
         self.fetch = None;
         self.blind_until = now;
         self.retries = Retries::default();
         self.pushes.values_mut().for_each(|push| push.outdated = true);
-        self.schedule_full(now);
+        self.schedule_full_sync(now);
     }
 
-    fn schedule_full(&mut self, latest: Instant) {
-        self.full_at = Some(self.full_at.map_or(latest, |at| at.min(latest)));
+    fn schedule_full_sync(&mut self, latest: Instant) {
+        self.next_full_sync = Some(self.next_full_sync.map_or(latest, |at| at.min(latest)));
     }
 
     /// There is a leader, perhaps a new one: an agent that has never synced does so at once.
     pub fn leader_known(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         self.leader_known = true;
         if self.remote.is_none() && self.fetch.is_none() {
-            self.full_at = Some(now);
+            self.next_full_sync = Some(now);
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// A server appeared: what failed without one may work now.
     pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
-        self.schedule_full(now + SERVER_UP_AFTER + rng.span(SERVER_UP_AFTER));
+        self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY));
     }
 
     /// A change of this service was asked for at that time, and made now.
@@ -256,12 +256,12 @@ impl Sync {
 
     /// [`Local::view`] has changed.
     pub fn local_changed(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// Handles what is due.
     pub fn timer(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        let late = |since: Instant| now.since(since) >= ANSWER_WITHIN;
+        let late = |since: Instant| now.since(since) >= RESPONSE_TIMEOUT;
         if self.fetch.is_some_and(|(_, since)| late(since)) {
             self.fetch = None;
             self.retry(now, FAILED_BACKOFF_MAX, rng);
@@ -272,27 +272,27 @@ impl Sync {
             self.pushes.remove(&ticket);
             self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
-        while self.waiting.order.first().is_some_and(|(until, _)| *until <= now) {
-            let (_, at) = self.waiting.order.pop_first().expect("its first entry was looked at just above");
+        while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
+            let (_, at) = self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
             if !local.checks.contains_key(&at.1) {
-                self.waiting.remove(&at);
+                self.delayed_outputs.remove(&at);
             }
             self.dirty.insert(Unit::Service(at.0));
         }
-        if self.place_at.is_some_and(|at| at <= now) {
-            self.place_at = Some(now + self.place_interval(local.unix_ms(now), rng));
-            self.dirty.insert(Unit::Place);
+        if self.next_coordinate_sync.is_some_and(|at| at <= now) {
+            self.next_coordinate_sync = Some(now + self.coordinate_interval(local.unix_ms(now), rng));
+            self.dirty.insert(Unit::Coordinate);
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// When [`Sync::timer`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let full = self.full_at.filter(|_| self.leader_known && self.fetch.is_none());
-        let fetch = self.fetch.map(|(_, since)| since + ANSWER_WITHIN);
-        let push = self.pushes.values().map(|push| push.since + ANSWER_WITHIN).min();
-        let output = self.waiting.order.first().map(|(until, _)| *until);
-        [full, fetch, push, output, self.place_at].into_iter().flatten().min()
+        let full = self.next_full_sync.filter(|_| self.leader_known && self.fetch.is_none());
+        let fetch = self.fetch.map(|(_, since)| since + RESPONSE_TIMEOUT);
+        let push = self.pushes.values().map(|push| push.since + RESPONSE_TIMEOUT).min();
+        let output = self.delayed_outputs.order.first().map(|(until, _)| *until);
+        [full, fetch, push, output, self.next_coordinate_sync].into_iter().flatten().min()
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
@@ -304,30 +304,30 @@ impl Sync {
 
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
         if let Some(delay) = self.retries.fail(backoff_max * scale(self.members), rng) {
-            self.schedule_full(now + delay);
+            self.schedule_full_sync(now + delay);
         }
     }
 
-    fn ticket(&mut self) -> SyncTicket {
-        self.tickets += 1;
-        SyncTicket(self.tickets)
+    fn next_ticket(&mut self) -> SyncTicket {
+        self.last_ticket += 1;
+        SyncTicket(self.last_ticket)
     }
 
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
-    fn turn(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+    fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
             self.changed.entry(Arc::clone(&key)).or_insert(now);
             let unit = Unit::Service(key);
             self.denied.remove(&unit);
             self.dirty.insert(unit);
         }
-        if self.leader_known && self.fetch.is_none() && self.full_at.is_some_and(|at| at <= now) {
-            let ticket = self.ticket();
+        if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {
+            let ticket = self.next_ticket();
             self.fetch = Some((ticket, now));
-            self.full_at = None;
+            self.next_full_sync = None;
             self.overlapping.clear();
             self.retries.begin_attempt();
-            effects.push(SyncEffect::Fetch { ticket, known: self.known });
+            effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
         self.send_queued(now, effects);
         let Some(remote) = self.remote.take() else { return };
@@ -338,13 +338,13 @@ impl Sync {
             }
             let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else { break };
             self.dirty.remove(&unit);
-            let Some((command, credential)) = self.difference(now, &unit, local, &remote, rng) else {
+            let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit {
                     self.changed.remove(key);
                 }
                 continue;
             };
-            let ticket = self.ticket();
+            let ticket = self.next_ticket();
             effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
             self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
         }
@@ -360,7 +360,7 @@ impl Sync {
 impl Unit {
     fn key(&self) -> Option<Key> {
         match self {
-            Self::Node | Self::Place => None,
+            Self::Node | Self::Coordinate => None,
             Self::Service(key) => Some(Arc::clone(key)),
         }
     }
@@ -372,7 +372,7 @@ impl fmt::Display for Unit {
             Self::Node => f.write_str("the node"),
             Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
             Self::Service(key) => write!(f, "service {key:?}"),
-            Self::Place => f.write_str("the node's coordinate"),
+            Self::Coordinate => f.write_str("the node's coordinate"),
         }
     }
 }
@@ -381,9 +381,9 @@ impl fmt::Display for Unit {
 /// rule).
 fn scale(members: usize) -> u32 {
     match members {
-        0..=SCALE_FROM => 1,
+        0..=SCALE_THRESHOLD => 1,
         // The ceiling of log2(members / 128), plus one.
-        _ => (members - 1).ilog2() - SCALE_FROM.ilog2() + 2,
+        _ => (members - 1).ilog2() - SCALE_THRESHOLD.ilog2() + 2,
     }
 }
 

@@ -404,7 +404,7 @@ fn place(milliseconds: f64, error: f64) -> Coordinate {
 fn agents_write_their_coordinates_at_common_dates() {
     for seed in 0..20 {
         let mut bench = Bench { rng: Rng::new(seed), ..Bench::new(SyncOptions::default()) };
-        bench.local.dated(1_800_000_000_000 + seed * 700);
+        bench.local.set_wall_clock(1_800_000_000_000 + seed * 700);
         bench.sync.set_coordinate(bench.now, place(0.0, 1.5));
         bench.leader();
         bench.after(SECOND);

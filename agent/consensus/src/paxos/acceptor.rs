@@ -8,19 +8,19 @@ use crate::{Index, Peer, Refused};
 /// This server's share of a lease: until the tick `until`, it promises nothing to another proposer. The crate would
 /// promise any higher ballot at once.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Grant {
+pub(super) struct LeaseGrant {
     /// The leader's ballot. `None` if the holder is not known, as after a restart.
     to: Option<Ballot>,
     until: u64,
 }
 
 impl Paxos {
-    pub(super) fn grant(&mut self, to: Option<Ballot>) {
-        self.grant = Grant { to, until: self.now + self.config.election_ticks() };
+    pub(super) fn grant_lease(&mut self, to: Option<Ballot>) {
+        self.grant = LeaseGrant { to, until: self.now + self.config.election_ticks() };
         self.postpone_election();
     }
 
-    const fn grants(&self) -> bool {
+    const fn has_granted_lease(&self) -> bool {
         self.now < self.grant.until
     }
 
@@ -28,7 +28,7 @@ impl Paxos {
         if self.leads() {
             return Some(self.me);
         }
-        let ballot = self.grant.to.filter(|ballot| self.grants() && *ballot == self.log.vote.promised)?;
+        let ballot = self.grant.to.filter(|ballot| self.has_granted_lease() && *ballot == self.log.vote.promised)?;
         self.configuration.owner(ballot).filter(|leader| *leader != self.me)
     }
 
@@ -41,21 +41,22 @@ impl Paxos {
     }
 
     /// Whether a proposer is heeded. `free`: no lease stands against a higher ballot.
-    fn heeds(&mut self, ballot: Ballot, free: bool) -> bool {
+    fn accepts_proposer(&mut self, ballot: Ballot, free: bool) -> bool {
         if ballot > self.log.vote.promised && free {
             self.follow(ballot);
         }
-        let heeds = ballot == self.log.vote.promised;
-        if heeds {
+        let accepts_proposer = ballot == self.log.vote.promised;
+        if accepts_proposer {
             self.postpone_election();
         }
-        heeds
+        accepts_proposer
     }
 
     /// Phase 1b.
     pub(super) fn on_prepare(&mut self, from: Peer, header: Header, succeeds: Option<Ballot>, prepare: Body) {
-        let free = !self.grants() || self.grant.to.is_some_and(|to| to == header.ballot || Some(to) == succeeds);
-        if free && self.heeds(header.ballot, free) {
+        let free =
+            !self.has_granted_lease() || self.grant.to.is_some_and(|to| to == header.ballot || Some(to) == succeeds);
+        if free && self.accepts_proposer(header.ballot, free) {
             self.learner.step();
             self.phase_one(from, header, prepare);
         }
@@ -76,7 +77,7 @@ impl Paxos {
 
     pub(super) fn on_heartbeat(&mut self, from: Peer, header: Header, heartbeat: Heartbeat) -> Result<(), Refused> {
         // A majority has promised a leader's ballot, so every earlier lease is over.
-        if !self.heeds(header.ballot, heartbeat.leads || !self.grants()) {
+        if !self.accepts_proposer(header.ballot, heartbeat.leads || !self.has_granted_lease()) {
             return Ok(());
         }
         let last = self.log.last();
@@ -84,11 +85,11 @@ impl Paxos {
             return Err(Refused::Forgotten { last: Index(last), told: Index(heartbeat.accepted) });
         }
         if heartbeat.leads {
-            self.grant(Some(header.ballot));
+            self.grant_lease(Some(header.ballot));
         }
         let unsynced = self.instance.as_ref().is_some_and(|instance| !instance.accepts() || last < heartbeat.last);
         if unsynced || self.log.vote.decided < header.decided {
-            self.lacks(from);
+            self.catch_up_from(from);
         }
         // The answer does not wait for the disk, or a slow one would look like a dead server. But it confirms only a
         // ballot that a crash cannot make this server forget.

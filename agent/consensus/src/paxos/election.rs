@@ -30,7 +30,7 @@ pub(super) struct Election {
     /// Since when it could be elected.
     eligible: Option<u64>,
     /// The tick at which this server last became a candidate.
-    stood: u64,
+    candidate_since: u64,
     /// Number of its candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
     backoff: u32,
     /// What other members without a leader have said last, with their promise and the tick.
@@ -55,9 +55,9 @@ impl Paxos {
         let own = self.log.vote;
         if self.leads() && header.ballot > own.promised {
             // It has promised a proposer that failed, and can follow only a higher ballot.
-            self.stand(header.ballot, Some(own.promised));
+            self.campaign(header.ballot, Some(own.promised));
         } else if standing.hears && header.decided > own.decided + LAG_MAX {
-            self.lacks(from);
+            self.catch_up_from(from);
         }
     }
 
@@ -67,7 +67,7 @@ impl Paxos {
         let limit = (CANDIDACY_TIMEOUTS * self.config.election_ticks()) << self.election.backoff;
         if self.leader().is_some() {
             self.election.backoff = 0;
-        } else if self.proposer.is_some() && self.now > self.election.stood + limit {
+        } else if self.proposer.is_some() && self.now > self.election.candidate_since + limit {
             self.election.backoff = (self.election.backoff + 1).min(BACKOFF_MAX);
             self.follow(self.log.vote.promised);
             self.postpone_election();
@@ -86,7 +86,7 @@ impl Paxos {
         self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
         let writes = self.proposer.is_some() && self.election.eligible.is_some() && !self.promise_is_durable();
         if writes && !self.is_stalled() {
-            return self.tell_voters(Some(self.rank()));
+            return self.announce_leaderless(Some(self.rank()));
         }
         if !self.is_leaderless() || self.configuration.members.node(self.me).is_none() {
             return;
@@ -98,12 +98,12 @@ impl Paxos {
         let others = self.election.others.values();
         if waited && others.clone().all(|(standing, ..)| standing.rank < rank) {
             let highest = others.map(|(_, ballot, _)| *ballot).max();
-            return self.stand(highest.unwrap_or(0), None);
+            return self.campaign(highest.unwrap_or(0), None);
         }
-        self.tell_voters(rank);
+        self.announce_leaderless(rank);
     }
 
-    fn tell_voters(&mut self, rank: Option<Rank>) {
+    fn announce_leaderless(&mut self, rank: Option<Rank>) {
         for voter in self.configuration.members.voters.clone() {
             if voter.engine != self.me {
                 // A server that cannot promise must not count towards a candidate's majority.
@@ -125,13 +125,13 @@ impl Paxos {
     }
 
     /// Proposes with this server's next ballot that is above its own promise and above `known`.
-    pub(super) fn stand(&mut self, known: Ballot, succeeds: Option<Ballot>) {
+    pub(super) fn campaign(&mut self, known: Ballot, succeeds: Option<Ballot>) {
         let higher = known.max(self.log.vote.promised) + 1..=BALLOT_MAX;
         let mut round = higher.take(self.configuration.members.voters.len());
         if let Some(ballot) = round.find(|ballot| self.configuration.owner(*ballot) == Some(self.me)) {
             self.flush();
             self.log.vote.promised = ballot;
-            self.election.stood = self.now;
+            self.election.candidate_since = self.now;
             self.prepare(Proposer::default(), succeeds);
         }
     }

@@ -49,7 +49,7 @@ const fn sequence((session, counter): Sequence) -> SequenceNumber {
 /// `None` if the suffix does not join the log, or would cut off decided entries.
 fn log_sync(log: &Log, suffix: Suffix) -> Option<LogSync<Entry>> {
     let joins = suffix.after <= log.last() && suffix.last() >= log.vote.decided;
-    let Suffix { after, entries } = joins.then(|| log.news(suffix))?;
+    let Suffix { after, entries } = joins.then(|| log.unknown_part(suffix))?;
     Some(LogSync { decided_snapshot: None, suffix: entries, sync_idx: after as usize, stopsign: None })
 }
 

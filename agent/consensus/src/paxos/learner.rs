@@ -53,7 +53,7 @@ impl Learner {
         self.source.is_some()
     }
 
-    fn asks(&self, peer: Peer) -> bool {
+    fn is_fetching_from(&self, peer: Peer) -> bool {
         self.source.is_some_and(|source| source.peer == peer)
     }
 
@@ -64,7 +64,7 @@ impl Learner {
 
 impl Paxos {
     /// A peer has something that is missing here. It may be on its way.
-    pub(super) fn lacks(&mut self, peer: Peer) {
+    pub(super) fn catch_up_from(&mut self, peer: Peer) {
         let answered = match self.learner.source {
             Some(source) if source.peer == peer => source.answered,
             // A peer that is heard may still be out of reach, and then another one takes its place.
@@ -89,7 +89,7 @@ impl Paxos {
     }
 
     pub(super) fn on_probe(&mut self, from: Peer, header: Header, steps: u64) {
-        self.hear_learner(from, header);
+        self.record_learner_progress(from, header);
         let waits = self.instance.as_ref().is_some_and(|instance| instance.keeps_waiting(from));
         let done = !waits && !self.learner.sending_state.contains(&from);
         self.send_unless_held(from, Body::Echo(done.then_some(steps)));
@@ -99,12 +99,12 @@ impl Paxos {
         let Some(source) = self.learner.source.as_mut().filter(|source| source.peer == from) else { return };
         source.answered = self.now;
         if steps == Some(self.learner.steps) {
-            self.ask(from, header);
+            self.request_catch_up(from, header);
         }
     }
 
     /// Asks a peer to go on from where this server is: by phase 1 if it proposes to this server, else by learning.
-    fn ask(&mut self, peer: Peer, header: Header) {
+    fn request_catch_up(&mut self, peer: Peer, header: Header) {
         let proposes = (header.configuration, header.ballot) == (self.configuration.since, self.log.vote.promised)
             && self.configuration.owner(header.ballot) == Some(peer)
             && !self.is_leaderless();
@@ -119,8 +119,8 @@ impl Paxos {
 
     pub(super) fn on_behind(&mut self, from: Peer, header: Header) {
         if header.decided > self.log.vote.decided {
-            self.lacks(from);
-            if self.learner.asks(from) {
+            self.catch_up_from(from);
+            if self.learner.is_fetching_from(from) {
                 self.fetch(from);
             }
         }
@@ -134,23 +134,23 @@ impl Paxos {
     }
 
     pub(super) fn on_fetch(&mut self, from: Peer, header: Header) {
-        self.hear_learner(from, header);
+        self.record_learner_progress(from, header);
         self.learner.waiting.remove(&from);
         if header.decided < self.log.vote.decided {
-            self.teach(from, header.decided);
+            self.send_decided(from, header.decided);
         } else if self.configuration.members.learners.iter().any(|learner| learner.engine == from) {
             self.learner.waiting.insert(from, header.decided);
         }
     }
 
-    pub(super) fn teach_waiting(&mut self) {
+    pub(super) fn serve_waiting_learners(&mut self) {
         let due = self.learner.waiting.extract_if(.., |_, after| *after < self.log.vote.decided);
         for (peer, after) in due.collect::<Vec<_>>() {
-            self.teach(peer, after);
+            self.send_decided(peer, after);
         }
     }
 
-    fn teach(&mut self, peer: Peer, mut after: u64) {
+    fn send_decided(&mut self, peer: Peer, mut after: u64) {
         if after >= self.log.start() {
             let entries = self.log.decided(after, FETCH_BYTES_MAX).map(|(_, entry)| entry.clone());
             let mut pieces = pieces(entries, |_| true).into_iter().peekable();
@@ -170,11 +170,11 @@ impl Paxos {
         // Every log begins with a snapshot.
         if (suffix.after.max(1)..last).contains(&self.log.vote.decided) && !self.is_congested() {
             self.flush();
-            let news = self.log.news(suffix);
-            if !news.entries.is_empty() {
-                self.log.replace(news);
+            let unknown = self.log.unknown_part(suffix);
+            if !unknown.entries.is_empty() {
+                self.log.replace(unknown);
             }
-            self.learnt(from, header, last, more);
+            self.finish_learning(from, header, last, more);
         }
     }
 
@@ -186,17 +186,17 @@ impl Paxos {
             if self.log.ballot(index) != Some(handle.ballot) {
                 self.install(handle);
             }
-            self.learnt(from, header, index, false);
+            self.finish_learning(from, header, index, false);
         }
     }
 
-    fn learnt(&mut self, from: Peer, header: Header, decided: u64, more: bool) {
+    fn finish_learning(&mut self, from: Peer, header: Header, decided: u64, more: bool) {
         self.log.vote.decided = decided;
         self.follow(header.ballot);
         if self.snapshot.configuration.since > self.configuration.since {
-            self.enter(self.snapshot.configuration.clone());
+            self.enter_configuration(self.snapshot.configuration.clone());
         }
-        self.pass_stop_signs();
+        self.apply_stop_signs();
         self.learner.source = None;
         self.learner.step();
         let behind = decided < header.decided;
@@ -204,12 +204,12 @@ impl Paxos {
         // The entries of its own ballot a leader can send in phase 2, without a pause.
         let near = !behind || self.log.ballot(decided) == Some(header.ballot);
         if !more && follows && near {
-            self.ask(from, header);
+            self.request_catch_up(from, header);
         } else if !more && behind {
             self.fetch(from);
         }
         if behind {
-            self.lacks(from);
+            self.catch_up_from(from);
         }
     }
 }

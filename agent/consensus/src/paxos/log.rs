@@ -121,7 +121,7 @@ impl Log {
     }
 
     /// What is left of a suffix without the entries that are here already.
-    pub(super) fn news(&self, Suffix { after, mut entries }: Suffix) -> Suffix {
+    pub(super) fn unknown_part(&self, Suffix { after, mut entries }: Suffix) -> Suffix {
         let held =
             |(entry, index): &(&Entry, u64)| *index <= self.vote.decided || self.ballot(*index) == Some(entry.ballot);
         let held = entries.iter().zip(after + 1..).take_while(held).count();

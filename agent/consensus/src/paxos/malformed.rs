@@ -19,7 +19,7 @@ pub fn envelope(bytes: &[u8]) -> Verdict {
     let mut verdict = Err(Refused::Malformed);
     for elected in [false, true] {
         let mut engines = [1, 2, 3].map(|id| Paxos::new(&found(id, 3), Config::default()).expect("a fresh start"));
-        engines[1].stand(0, None);
+        engines[1].campaign(0, None);
         if elected {
             deliver(&mut engines, &mut Said::new());
         } else {

@@ -23,7 +23,7 @@
 //! | 2a, an accept request | `Paxos::lead` and `Paxos::append` in `proposer.rs` | |
 //! | 2b, the acceptance | `Paxos::on_accept` in `acceptor.rs` | the entries, `Vote::accepted` |
 //! | a distinguished learner | `Paxos::count_votes` in `proposer.rs` | the proposer's own entries |
-//! | the other learners | `Paxos::hand_out` in `turn.rs`; `learner.rs` for servers that have missed much, or do not vote | |
+//! | the other learners | `Paxos::deliver_decided` in `turn.rs`; `learner.rs` for servers that have missed much, or do not vote | |
 //!
 //! Each of these steps calls the crate through `instance.rs`. Two majorities share an acceptor, so among the promises
 //! to a new proposer is one that knows every chosen entry. That is why a server whose log is behind can be elected,
@@ -59,7 +59,7 @@ pub(super) use start::bootstrap;
 use super::trailing::Trailing;
 use super::{Algorithm, COMMAND_BYTES_MAX, Content};
 use super::{Batch, Claim, Config, Engine, Envelope, Index, LogEnd, Members, News, Peer, Ready, Refused, Status, raft};
-use acceptor::Grant;
+use acceptor::LeaseGrant;
 use bytes::Bytes;
 use codec::{Ballot, Body, Configuration, Handle, Header, Message, Value};
 use disk::Disk;
@@ -86,15 +86,15 @@ pub struct Paxos {
     instance: Option<Instance>,
     /// Present while this server proposes with the promised ballot.
     proposer: Option<Proposer>,
-    grant: Grant,
+    grant: LeaseGrant,
     election: Election,
     learner: Learner,
     /// The highest decided index that a peer has reported.
-    told: u64,
-    handed_out: u64,
+    peer_decided: u64,
+    delivered: u64,
     applied: u64,
     /// The entries up to this index may be freed.
-    needless: u64,
+    freeable: u64,
     trailing: Trailing,
     /// What the next turn has gathered so far.
     turn: Ready,
@@ -116,18 +116,18 @@ impl Engine for Paxos {
             return Err(Refused::Malformed);
         }
         let Message { header, body } = *message;
-        self.told = self.told.max(header.decided);
-        self.trailing.hear(from, header.decided);
+        self.peer_decided = self.peer_decided.max(header.decided);
+        self.trailing.record_progress(from, header.decided);
         let received = self.receive(from, header, body);
-        self.pass_stop_signs();
+        self.apply_stop_signs();
         received
     }
 
     fn propose(&mut self, command: Bytes) -> Result<Index, Refused> {
-        self.leader_only()?;
+        self.ensure_leader()?;
         match command.len() {
             0 => Err(Refused::Malformed),
-            1..=COMMAND_BYTES_MAX => self.offer(Value::Command(command)),
+            1..=COMMAND_BYTES_MAX => self.propose_value(Value::Command(command)),
             length => Err(Refused::TooLarge(length)),
         }
     }
@@ -135,7 +135,7 @@ impl Engine for Paxos {
     fn read_index(&mut self, ask: u64) -> Result<(), Refused> {
         match self.leader() {
             None => Err(Refused::NotLeader(None)),
-            Some(leader) if leader == self.me => self.confirm(self.me, ask),
+            Some(leader) if leader == self.me => self.queue_read_index(self.me, ask),
             Some(leader) => {
                 self.send(leader, Body::ReadIndex { ask });
                 Ok(())
@@ -144,7 +144,7 @@ impl Engine for Paxos {
     }
 
     fn transfer(&mut self, to: Peer) -> Result<(), Refused> {
-        self.leader_only()?;
+        self.ensure_leader()?;
         if to == self.me || !self.configuration.members.is_voter(to) {
             return Err(Refused::Unsupported);
         }
@@ -153,7 +153,7 @@ impl Engine for Paxos {
     }
 
     fn change(&mut self, members: &Members) -> Result<(), Refused> {
-        self.leader_only()?;
+        self.ensure_leader()?;
         if self.is_changing() {
             return Err(Refused::ChangePending);
         }
@@ -166,7 +166,7 @@ impl Engine for Paxos {
         }
         // The first voter owns the ballot of the stop sign.
         members.voters.sort_by_key(|voter| voter.engine != self.me);
-        self.offer(Value::Stop(Box::new(members))).map(drop)
+        self.propose_value(Value::Stop(Box::new(members))).map(drop)
     }
 
     fn ready(&mut self) -> Option<Ready> {
@@ -178,7 +178,7 @@ impl Engine for Paxos {
     }
 
     fn applied(&mut self, upto: Index) {
-        self.applied = self.applied.max(upto.0.min(self.handed_out));
+        self.applied = self.applied.max(upto.0.min(self.delivered));
     }
 
     fn needs_compaction(&self) -> bool {
@@ -206,7 +206,7 @@ impl Engine for Paxos {
             .log
             .between(self.applied, last)
             .filter_map(|(index, entry)| Some((Index(index), entry.command()?.clone())));
-        let whole = self.applied == self.handed_out && !self.disk.installs();
+        let whole = self.applied == self.delivered && !self.disk.installs();
         whole.then(|| raft::succeed(members, Index(last), self.log.vote.promised.into(), commands.collect()))
     }
 
@@ -222,7 +222,7 @@ impl Engine for Paxos {
             leading: self.leads(),
             epoch: vote.promised.into(),
             committed: Index(vote.decided),
-            told: Index(self.told.max(vote.decided)),
+            told: Index(self.peer_decided.max(vote.decided)),
             applied: Index(self.applied),
             last: Index(self.log.last()),
             end: self.end(),
@@ -249,7 +249,7 @@ impl Paxos {
             Body::Echo(steps) => self.on_echo(from, header, steps),
             Body::ReadAt { ask, index } => self.turn.reads.push((ask, Index(index))),
 
-            _ if header.configuration > self.configuration.since => self.lacks(from),
+            _ if header.configuration > self.configuration.since => self.catch_up_from(from),
             Body::Heartbeat(_) | Body::Leaderless(_) if header.configuration < self.configuration.since => {
                 self.send_unless_held(from, Body::Behind);
             }
@@ -257,18 +257,22 @@ impl Paxos {
 
             Body::Behind => self.on_behind(from, header),
             Body::Leaderless(standing) => self.on_leaderless(from, header, standing),
-            Body::ReadIndex { ask } if self.leads() && self.has_decided_own() => return self.confirm(from, ask),
+            Body::ReadIndex { ask } if self.leads() && self.has_decided_own() => {
+                return self.queue_read_index(from, ask);
+            }
 
             Body::Heartbeat(heartbeat) if of_proposer => return self.on_heartbeat(from, header, heartbeat),
             Body::Prepare { succeeds, .. } if of_proposer => self.on_prepare(from, header, succeeds, body),
             Body::Sync(..) | Body::Accept(..) | Body::Decide(_) if of_proposer && current => {
                 self.on_accept(from, header, body);
             }
-            Body::TakeOver if of_proposer && current => self.stand(header.ballot, Some(header.ballot)),
+            Body::TakeOver if of_proposer && current => self.campaign(header.ballot, Some(header.ballot)),
 
             Body::Promise { .. } | Body::PrepareAgain if to_proposer => self.phase_one(from, header, body),
-            Body::Accepted { last } if to_proposer => return self.on_answer(from, header, 0, last),
-            Body::Heard { round, accepted } if to_proposer => return self.on_answer(from, header, round, accepted),
+            Body::Accepted { last } if to_proposer => return self.on_follower_response(from, header, 0, last),
+            Body::Heard { round, accepted } if to_proposer => {
+                return self.on_follower_response(from, header, round, accepted);
+            }
             _ => {}
         }
         Ok(())
@@ -284,21 +288,21 @@ impl Paxos {
     }
 
     /// Begins the next configuration, if a stop sign was decided.
-    fn pass_stop_signs(&mut self) {
+    fn apply_stop_signs(&mut self) {
         let scanned = std::mem::replace(&mut self.scanned, self.log.vote.decided);
         if let Some(next) = self.log.configuration_after(scanned) {
-            self.enter(next);
+            self.enter_configuration(next);
         }
     }
 
-    fn enter(&mut self, next: Configuration) {
+    fn enter_configuration(&mut self, next: Configuration) {
         self.flush();
         let ballot = self.log.vote.promised;
         let stays = self.leader().is_some_and(|leader| ballot == next.ballot && next.owner(ballot) == Some(leader));
         self.configuration = next;
         self.log.vote.accepted = 0;
         // The leader's lease rests on the old voters, and may still run.
-        self.grant(stays.then_some(ballot));
+        self.grant_lease(stays.then_some(ballot));
         match self.proposer.take().filter(|_| stays) {
             Some(proposer) => self.prepare(proposer, None),
             None => self.follow(ballot),
@@ -313,11 +317,11 @@ impl Paxos {
         LogEnd { epoch: u128::from(self.configuration.since) << Ballot::BITS | u128::from(ballot), index }
     }
 
-    fn leader_only(&self) -> Result<(), Refused> {
+    fn ensure_leader(&self) -> Result<(), Refused> {
         if self.leads() { Ok(()) } else { Err(Refused::NotLeader(self.leader())) }
     }
 
     fn is_changing(&self) -> bool {
-        self.log.is_stopping() || (self.leads() && !self.accepts())
+        self.log.is_stopping() || (self.leads() && !self.is_in_phase_two())
     }
 }

@@ -4,7 +4,7 @@
 use super::Paxos;
 use super::codec::{Ballot, Body, Entry, Header, Heartbeat, Value};
 use super::instance::Instance;
-use crate::{ASKS_MAX, COMMAND_BYTES_MAX, HEARTBEAT_TICKS, Index, Peer, Refused};
+use crate::{COMMAND_BYTES_MAX, HEARTBEAT_TICKS, Index, Peer, READ_INDEXES_MAX, Refused};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum size of the undecided entries, unless there is only one: phase 1 carries them all in one message.
@@ -22,7 +22,7 @@ pub(super) struct Proposer {
     /// The number of the last heartbeat, and the tick at which the next one is due.
     round: u64,
     heartbeat_due: u64,
-    reads: VecDeque<Read>,
+    reads: VecDeque<PendingRead>,
     /// The last transfer of leadership in this ballot.
     transfer: Option<Transfer>,
 }
@@ -31,17 +31,17 @@ pub(super) struct Proposer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     /// The tick of its last answer.
-    heard: u64,
+    last_contact: u64,
     /// The last heartbeat that it has confirmed, and the last entry that it has accepted, in this configuration.
     round: u64,
     accepted: u64,
     /// How far its log is known to reach, by votes or by learning.
-    holds: u64,
+    matched: u64,
 }
 
 /// A read index that waits for a majority to confirm a heartbeat.
 #[derive(Clone, Copy, Debug)]
-struct Read {
+struct PendingRead {
     round: u64,
     by: Peer,
     ask: u64,
@@ -73,7 +73,7 @@ impl Paxos {
     }
 
     /// On a proposer: whether phase 1 is over.
-    pub(super) const fn accepts(&self) -> bool {
+    pub(super) const fn is_in_phase_two(&self) -> bool {
         self.log.vote.accepted == self.log.vote.promised
     }
 
@@ -86,8 +86,8 @@ impl Paxos {
     pub(super) fn prepare(&mut self, proposer: Proposer, succeeds: Option<Ballot>) {
         let others = self.configuration.members.all().map(|member| member.engine).filter(|peer| *peer != self.me);
         let follower = |peer| {
-            let holds = proposer.followers.get(&peer).map_or(0, |known| known.holds);
-            (peer, Follower { heard: self.now, holds, ..Follower::default() })
+            let matched = proposer.followers.get(&peer).map_or(0, |known| known.matched);
+            (peer, Follower { last_contact: self.now, matched, ..Follower::default() })
         };
         self.proposer = Some(Proposer { followers: others.map(follower).collect(), heartbeat_due: 0, ..proposer });
         self.instance = Instance::proposer(&self.configuration, self.me, &mut self.log, succeeds);
@@ -100,19 +100,19 @@ impl Paxos {
 
     /// Begins to lead when phase 1 is over. With an adopted stop sign, the proposer only gets that decided.
     fn lead(&mut self) {
-        if self.accepts()
+        if self.is_in_phase_two()
             && !self.log.is_stopping()
             && let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.leads)
         {
             proposer.leads = true;
             proposer.heartbeat_due = 0;
-            self.grant(Some(self.log.vote.promised));
+            self.grant_lease(Some(self.log.vote.promised));
             self.append(Entry { ballot: self.log.vote.promised, value: Value::Nothing });
         }
     }
 
     /// Proposes a value on the leader, if it can now.
-    pub(super) fn offer(&mut self, value: Value) -> Result<Index, Refused> {
+    pub(super) fn propose_value(&mut self, value: Value) -> Result<Index, Refused> {
         let entry = Entry { ballot: self.log.vote.promised, value };
         let undecided = self.log.bytes(self.log.vote.decided, self.log.last());
         let full = undecided > 0 && undecided + entry.cost() > UNDECIDED_BYTES_MAX;
@@ -133,27 +133,33 @@ impl Paxos {
     }
 
     /// A member asks for entries. Until it has reached this configuration, that is its only sign of life.
-    pub(super) fn hear_learner(&mut self, from: Peer, header: Header) {
+    pub(super) fn record_learner_progress(&mut self, from: Peer, header: Header) {
         if header.ballot <= self.log.vote.promised
             && let Some(follower) = self.proposer.as_mut().and_then(|proposer| proposer.followers.get_mut(&from))
         {
-            (follower.heard, follower.holds) = (self.now, follower.holds.max(header.decided));
+            (follower.last_contact, follower.matched) = (self.now, follower.matched.max(header.decided));
         }
     }
 
     /// A follower confirms a heartbeat, or has accepted entries.
-    pub(super) fn on_answer(&mut self, from: Peer, header: Header, round: u64, accepted: u64) -> Result<(), Refused> {
+    pub(super) fn on_follower_response(
+        &mut self,
+        from: Peer,
+        header: Header,
+        round: u64,
+        accepted: u64,
+    ) -> Result<(), Refused> {
         let Some(proposer) = &mut self.proposer else { return Ok(()) };
         if round > proposer.round || accepted > self.log.last() {
             return Err(Refused::Malformed);
         }
         if let Some(follower) = proposer.followers.get_mut(&from) {
-            follower.heard = self.now;
+            follower.last_contact = self.now;
             follower.round = follower.round.max(round);
             follower.accepted = follower.accepted.max(accepted);
             // A voter also learns of decisions that its disk has not taken.
             let stored = if self.configuration.members.is_voter(from) { accepted } else { header.decided };
-            follower.holds = follower.holds.max(stored);
+            follower.matched = follower.matched.max(stored);
         }
         Ok(())
     }
@@ -178,20 +184,20 @@ impl Paxos {
     }
 
     /// Takes a request for a read index.
-    pub(super) fn confirm(&mut self, by: Peer, ask: u64) -> Result<(), Refused> {
+    pub(super) fn queue_read_index(&mut self, by: Peer, ask: u64) -> Result<(), Refused> {
         let settled = self.has_decided_own();
-        let proposer = self.proposer.as_mut().filter(|proposer| settled && proposer.reads.len() < ASKS_MAX);
+        let proposer = self.proposer.as_mut().filter(|proposer| settled && proposer.reads.len() < READ_INDEXES_MAX);
         let proposer = proposer.ok_or(Refused::Busy)?;
-        proposer.reads.push_back(Read { round: proposer.round + 1, by, ask, index: self.log.vote.decided });
+        proposer.reads.push_back(PendingRead { round: proposer.round + 1, by, ask, index: self.log.vote.decided });
         proposer.heartbeat_due = 0;
         Ok(())
     }
 
-    fn answer_reads(&mut self) {
+    fn complete_reads(&mut self) {
         let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.reads.is_empty()) else { return };
         let confirmed = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.round));
         let count = proposer.reads.partition_point(|read| read.round <= confirmed);
-        for Read { by, ask, index, .. } in proposer.reads.drain(..count).collect::<Vec<_>>() {
+        for PendingRead { by, ask, index, .. } in proposer.reads.drain(..count).collect::<Vec<_>>() {
             if by == self.me {
                 self.turn.reads.push((ask, Index(index)));
             } else {
@@ -224,7 +230,7 @@ impl Paxos {
 
     /// Tells the successor once it has everything and no write waits for an answer. What a stalled disk keeps from
     /// being decided here, the successor decides.
-    fn hand_over(&mut self) {
+    fn advance_transfer(&mut self) {
         let Some(Proposer { transfer: Some(transfer), followers, .. }) = &mut self.proposer else { return };
         let last = self.log.last();
         let drained = self.log.vote.decided == last || self.disk.stalled() >= TRANSFER_STALL_TICKS;
@@ -236,13 +242,13 @@ impl Paxos {
     }
 
     /// What a proposer does at the end of each turn.
-    pub(super) fn go_on_proposing(&mut self) {
+    pub(super) fn advance_proposer(&mut self) {
         self.lead();
         self.count_votes();
-        self.pass_stop_signs();
+        self.apply_stop_signs();
         self.send_heartbeats();
-        self.answer_reads();
-        self.hand_over();
+        self.complete_reads();
+        self.advance_transfer();
     }
 
     /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another. So does one
@@ -255,22 +261,22 @@ impl Paxos {
         let Some(proposer) = &mut self.proposer else { return };
         if !durable {
             // No follower was asked yet.
-            proposer.followers.values_mut().for_each(|follower| follower.heard = now);
+            proposer.followers.values_mut().for_each(|follower| follower.last_contact = now);
         }
-        let heard = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.heard));
+        let last_contact = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.last_contact));
         let ahead = |peer| proposer.followers.get(&peer).is_some_and(|follower| follower.accepted > own);
-        let hinders = self.disk.stalled() > STALL_TIMEOUTS_MAX * timeout && self.configuration.majority(ahead);
-        if now.saturating_sub(heard) > 2 * timeout || hinders {
+        let blocks_majority = self.disk.stalled() > STALL_TIMEOUTS_MAX * timeout && self.configuration.majority(ahead);
+        if now.saturating_sub(last_contact) > 2 * timeout || blocks_majority {
             self.follow(self.log.vote.promised);
         } else if proposer.leads {
-            self.grant(Some(self.log.vote.promised));
+            self.grant_lease(Some(self.log.vote.promised));
         }
     }
 
     /// See [`Status::progress`](crate::Status::progress).
     pub(super) fn progress(&self) -> BTreeMap<Peer, Index> {
         let Some(proposer) = self.proposer.as_ref().filter(|proposer| proposer.leads) else { return BTreeMap::new() };
-        let others = proposer.followers.iter().map(|(peer, follower)| (*peer, Index(follower.holds)));
+        let others = proposer.followers.iter().map(|(peer, follower)| (*peer, Index(follower.matched)));
         others.chain([(self.me, Index(self.disk.durable().last))]).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::codec::{Configuration, Entry, Handle, Record as _, Vote};
 use super::disk::{Content, Disk};
-use super::{Election, Grant, Instance, Learner, Log, Paxos};
+use super::{Election, Instance, Learner, LeaseGrant, Log, Paxos};
 use crate::store::Recovered;
 use crate::trailing::Trailing;
 use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
@@ -36,21 +36,21 @@ impl Paxos {
             scanned: log.vote.decided,
             log,
             proposer: None,
-            grant: Grant::default(),
+            grant: LeaseGrant::default(),
             election: Election::default(),
             learner: Learner::default(),
-            told: 0,
-            handed_out: snapshot.index,
+            peer_decided: 0,
+            delivered: snapshot.index,
             applied: snapshot.index,
-            needless: 0,
+            freeable: 0,
             snapshot,
             turn: Ready { batch: Batch(1), ..Ready::default() },
         };
         if paxos.configuration.majority(|peer| peer == paxos.me) {
-            paxos.stand(0, None);
+            paxos.campaign(0, None);
         } else if found.vote.is_some() {
             // The process before this one may have granted a lease.
-            paxos.grant(None);
+            paxos.grant_lease(None);
         }
         Ok(paxos)
     }

@@ -12,7 +12,7 @@ impl Paxos {
     pub(super) fn flush(&mut self) {
         let Some(instance) = &mut self.instance else { return };
         for (to, body) in instance.outgoing(&self.log) {
-            self.post(to, body);
+            self.enqueue(to, body);
         }
     }
 
@@ -20,7 +20,7 @@ impl Paxos {
         if body.is_ordered() {
             self.flush();
         }
-        self.post(to, body);
+        self.enqueue(to, body);
     }
 
     /// For messages that are repeated anyway, and would pile up behind a full disk.
@@ -31,7 +31,7 @@ impl Paxos {
     }
 
     /// A vote waits for the disk, and so does the first use of a ballot, which must never be used again.
-    fn post(&mut self, to: Peer, body: Body) {
+    fn enqueue(&mut self, to: Peer, body: Body) {
         let waits = match body {
             Body::Promise { .. } | Body::Accepted { .. } => true,
             Body::Prepare { .. } if !self.promise_is_durable() => true,
@@ -66,7 +66,7 @@ impl Paxos {
     /// Replaces the log with a peer's state.
     pub(super) fn install(&mut self, handle: Handle) {
         self.log = Log::new(self.log.vote, (handle.index, handle.ballot), Vec::new());
-        self.handed_out = handle.index;
+        self.delivered = handle.index;
         // A turn has one state, and this one covers any other.
         self.turn.store = vec![Write::Install(handle.snapshot())];
         self.turn.apply = vec![Committed::Snapshot(handle.snapshot())];
@@ -79,17 +79,17 @@ impl Paxos {
         let Some(ballot) = self.log.ballot(index).filter(|_| fits) else { return };
         self.snapshot = Handle { index, ballot, configuration: self.configuration.clone() };
         let sizes = self.log.between(0, index).rev().map(|(_, entry)| entry.cost());
-        self.needless = index - self.trailing.count(index, &sizes) as u64;
-        self.turn.store = vec![Write::Compact(self.snapshot.snapshot()), Write::Forget(self.needless)];
+        self.freeable = index - self.trailing.count(index, &sizes) as u64;
+        self.turn.store = vec![Write::Compact(self.snapshot.snapshot()), Write::Forget(self.freeable)];
     }
 
     pub(super) fn end_turn(&mut self) -> Option<Ready> {
-        self.go_on_proposing();
-        self.teach_waiting();
+        self.advance_proposer();
+        self.serve_waiting_learners();
         self.flush();
         self.store();
-        self.hand_out();
-        self.log.free(self.needless);
+        self.deliver_decided();
+        self.log.free(self.freeable);
         let Ready { batch, now, store, then, apply, reads, .. } = &self.turn;
         if now.len() + store.len() + then + apply.len() + reads.len() == 0 {
             return None;
@@ -118,9 +118,9 @@ impl Paxos {
     }
 
     /// What is decided is on the disks of a majority, so it need not wait for this one.
-    fn hand_out(&mut self) {
-        for (index, entry) in self.log.decided(self.handed_out, TURN_BYTES_MAX) {
-            self.handed_out = index;
+    fn deliver_decided(&mut self) {
+        for (index, entry) in self.log.decided(self.delivered, TURN_BYTES_MAX) {
+            self.delivered = index;
             let index = Index(index);
             self.turn.apply.push(match &entry.value {
                 Value::Nothing => Committed::Nothing { index },

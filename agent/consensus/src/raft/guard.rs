@@ -2,7 +2,7 @@
 //! and its own RNG.
 
 use super::Raft;
-use crate::{ASKS_MAX, Index, Refused, UNWRITTEN_BYTES_MAX};
+use crate::{Index, READ_INDEXES_MAX, Refused, UNWRITTEN_BYTES_MAX};
 use raft::StateRole;
 use raft::eraftpb as pb;
 use raft::eraftpb::MessageType;
@@ -12,18 +12,18 @@ const CANDIDACY_TICKS_MAX: u64 = 8;
 
 impl Raft {
     /// Whether a message may reach the engine. `Ok(false)` drops a valid message that must not be handled now.
-    pub(super) fn admit(&self, message: &pb::Message) -> Result<bool, Refused> {
+    pub(super) fn should_step(&self, message: &pb::Message) -> Result<bool, Refused> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let current = message.term >= raft.term;
         match message.get_msg_type() {
             // The engine refuses votes only while it knows a leader, which a restarted server does not, and never those
             // that a transfer asks for. Both could elect a second leader within the first one's lease.
-            MessageType::MsgRequestVote => Ok(self.deaf == 0),
-            MessageType::MsgRequestPreVote => Ok(self.deaf == 0 && !self.elects()),
+            MessageType::MsgRequestVote => Ok(self.vote_ban_ticks == 0),
+            MessageType::MsgRequestPreVote => Ok(self.vote_ban_ticks == 0 && !self.is_in_election()),
             MessageType::MsgTimeoutNow => Ok(!self.must_wait_for_disk()),
-            MessageType::MsgAppend if !message.entries.is_empty() => Ok(self.unwritten <= UNWRITTEN_BYTES_MAX),
-            MessageType::MsgHeartbeat if current && self.has_forgotten(message) => {
+            MessageType::MsgAppend if !message.entries.is_empty() => Ok(self.unwritten_bytes <= UNWRITTEN_BYTES_MAX),
+            MessageType::MsgHeartbeat if current && self.has_lost_entries(message) => {
                 Err(Refused::Forgotten { last: Index(last), told: Index(message.commit) })
             }
             // The engine would believe it without a check.
@@ -31,14 +31,14 @@ impl Raft {
                 Err(Refused::Malformed)
             }
             MessageType::MsgReadIndex if raft.state != StateRole::Leader => Ok(false),
-            MessageType::MsgReadIndex if raft.pending_read_count() >= ASKS_MAX => Err(Refused::Busy),
+            MessageType::MsgReadIndex if raft.pending_read_count() >= READ_INDEXES_MAX => Err(Refused::Busy),
             _ => Ok(true),
         }
     }
 
     /// A heartbeat never names more than this server has acknowledged in the leader's epoch. If the lost entries had
     /// replaced others, the engine would commit those.
-    fn has_forgotten(&self, heartbeat: &pb::Message) -> bool {
+    fn has_lost_entries(&self, heartbeat: &pb::Message) -> bool {
         let log = &self.node.raft.raft_log;
         let is_other_entry = heartbeat.log_term != 0 && !log.match_term(heartbeat.commit, heartbeat.log_term);
         heartbeat.commit > log.last_index() || (heartbeat.commit > log.committed && is_other_entry)
@@ -46,14 +46,14 @@ impl Raft {
 
     /// Remembers the commit index that a leader sends with entries and heartbeats. Heartbeats of the first release
     /// carry none.
-    pub(super) fn hear(&mut self, message: &pb::Message) {
-        let told = match message.get_msg_type() {
+    pub(super) fn record_leader_commit(&mut self, message: &pb::Message) {
+        let leader_commit = match message.get_msg_type() {
             MessageType::MsgAppend => message.commit,
             MessageType::MsgHeartbeat => message.index,
             _ => return,
         };
         if message.term >= self.node.raft.term {
-            self.told = self.told.max(told);
+            self.leader_commit = self.leader_commit.max(leader_commit);
         }
     }
 
@@ -71,23 +71,23 @@ impl Raft {
     pub(super) fn must_wait_for_disk(&self) -> bool {
         let log = &self.node.raft.raft_log;
         self.node.raft.state != StateRole::Leader
-            && (self.installs() || (self.is_alone() && log.persisted != log.last_index()))
+            && (self.installs() || (self.is_only_voter() && log.persisted != log.last_index()))
     }
 
     /// Whether a tick does not count towards the election timeout. While a candidate's own vote is being written to
     /// disk, it does not have that vote yet. It also waits for the disks of other voters, longer after each failed
     /// attempt: if it asked again before they are done, it would never be elected.
-    pub(super) fn election_clock_stands(&self) -> bool {
+    pub(super) fn is_election_timer_paused(&self) -> bool {
         match self.node.raft.state {
             StateRole::Leader => false,
             StateRole::Candidate if !self.ticks.is_multiple_of(self.candidacy_ticks) => true,
-            _ => self.must_wait_for_disk() || self.promises(),
+            _ => self.must_wait_for_disk() || self.has_unsynced_vote(),
         }
     }
 
     /// Whether this server takes part in an election that only waits for disks. Another election would undo it.
-    fn elects(&self) -> bool {
-        self.promises() || self.awaits_votes()
+    fn is_in_election(&self) -> bool {
+        self.has_unsynced_vote() || self.awaits_votes()
     }
 
     /// Whether it is a candidate that no other server has refused.
@@ -97,8 +97,8 @@ impl Raft {
     }
 
     /// Whether a term or a vote of this server is on its way to the disk.
-    fn promises(&self) -> bool {
-        self.queued.iter().any(|queued| queued.promises)
+    fn has_unsynced_vote(&self) -> bool {
+        self.queued.iter().any(|queued| queued.has_unsynced_vote)
     }
 
     /// After a tick. `waited`: this server was awaiting votes before it.
@@ -110,7 +110,7 @@ impl Raft {
         }
     }
 
-    fn is_alone(&self) -> bool {
+    fn is_only_voter(&self) -> bool {
         let voters = self.node.raft.prs().conf().voters();
         voters.contains(self.id) && voters.ids().len() == 1
     }
@@ -120,13 +120,13 @@ impl Raft {
         let raft = &self.node.raft;
         let is_of_this_term = |(index, ..): &(u64, _, _)| raft.raft_log.term(*index) == Ok(raft.term);
         // The first configuration is that of the snapshot.
-        raft.leader_id != 0 || (self.deaf > 0 && self.confs.iter().skip(1).any(is_of_this_term))
+        raft.leader_id != 0 || (self.vote_ban_ticks > 0 && self.confs.iter().skip(1).any(is_of_this_term))
     }
 
     /// The only voter need not wait for an election timeout, unless it may still follow a leader: that one may not have
     /// applied its own removal yet, and still hold a lease.
-    pub(super) fn elect_alone(&mut self) {
-        if self.is_alone() && !self.may_follow() && !self.must_wait_for_disk() {
+    pub(super) fn campaign_if_only_voter(&mut self) {
+        if self.is_only_voter() && !self.may_follow() && !self.must_wait_for_disk() {
             // It stays a follower until agreed changes of members are applied; the next tick tries again.
             let _ = self.node.campaign();
         }
@@ -146,8 +146,8 @@ impl Raft {
     /// on the engine's draw.
     pub(super) fn overwrite_timeout(&mut self) {
         let now = (self.node.raft.state, self.node.raft.term);
-        if self.drawn_for != now {
-            self.drawn_for = now;
+        if self.timeout_chosen_for != now {
+            self.timeout_chosen_for = now;
             let ticks = self.config.election_ticks();
             self.timeout = (ticks + self.rng.below(ticks)) as usize;
         }

@@ -13,7 +13,7 @@ mod turn;
 
 pub use start::{bootstrap, succeed};
 
-use super::{ASKS_MAX, Algorithm, COMMAND_BYTES_MAX, Config, Content, LogEnd, Status};
+use super::{Algorithm, COMMAND_BYTES_MAX, Config, Content, LogEnd, READ_INDEXES_MAX, Status};
 use super::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Index, Member, Members, News, Peer, Ready, Refused, Snapshot,
 };
@@ -34,26 +34,26 @@ pub struct Raft {
     config: Config,
     /// The election timeout in force, and the role and the term it was drawn for.
     timeout: usize,
-    drawn_for: (StateRole, u64),
+    timeout_chosen_for: (StateRole, u64),
     /// Ticks for which vote requests are dropped after a restart.
-    deaf: u64,
+    vote_ban_ticks: u64,
     names: Names,
     /// Configurations by the index from which they hold, the one at the last snapshot first.
     confs: VecDeque<(u64, Conf, Names)>,
     /// Agreed, but not handed out yet.
-    agreed: VecDeque<Agreed>,
-    handed_out: u64,
+    undelivered: VecDeque<Delivery>,
+    delivered: u64,
     /// Batches given out and not reported as stored.
-    queued: VecDeque<Queued>,
+    queued: VecDeque<PendingBatch>,
     batch: u64,
     /// Bytes of entries in `queued`.
-    unwritten: usize,
+    unwritten_bytes: usize,
     written: Vote,
     /// The last vote record that is known to be on disk.
     durable: Vote,
     compaction: Option<Handle>,
     /// The log store was told to forget the records before this index.
-    forgotten: u64,
+    discarded_before: u64,
     /// The epoch of the last leadership transfer.
     transferred: Option<u64>,
     ticks: u64,
@@ -66,23 +66,23 @@ pub struct Raft {
     /// The term, the index and the tick of the last acceptance of an append.
     acceptance: Option<(u64, u64, u64)>,
     /// The highest commit index that a leader has reported.
-    told: u64,
+    leader_commit: u64,
 }
 
-enum Agreed {
+enum Delivery {
     Entry(pb::Entry),
     Snapshot(Snapshot),
 }
 
 #[derive(Default)]
-struct Queued {
+struct PendingBatch {
     batch: u64,
     number: Option<u64>,
     sync: bool,
     /// The vote record once this batch is written.
     vote: Vote,
     /// It holds a term or a vote that the disk does not have yet.
-    promises: bool,
+    has_unsynced_vote: bool,
     /// Total size of its entries.
     bytes: usize,
     installed: Option<Snapshot>,
@@ -94,15 +94,15 @@ impl Engine for Raft {
         self.node.mut_store().free_some();
         self.node.mut_store().trailing.tick();
         self.ticks += 1;
-        self.deaf = self.deaf.saturating_sub(1);
-        if self.election_clock_stands() {
+        self.vote_ban_ticks = self.vote_ban_ticks.saturating_sub(1);
+        if self.is_election_timer_paused() {
             return;
         }
         let waited = self.awaits_votes();
         self.tick_without_repeated_heartbeats();
         self.forget_silent_leader();
         self.adapt_candidacy(waited);
-        self.elect_alone();
+        self.campaign_if_only_voter();
         self.leave_joint();
         self.overwrite_timeout();
     }
@@ -110,8 +110,8 @@ impl Engine for Raft {
     fn step(&mut self, from: Peer, envelope: Envelope) -> Result<(), Refused> {
         let Content::Raft(message) = envelope.0 else { return Err(Refused::Malformed) };
         let message = message.into_engine(from.0, self.id).map_err(|codec::Malformed| Refused::Malformed)?;
-        self.hear(&message);
-        let step = self.admit(&message);
+        self.record_leader_commit(&message);
+        let step = self.should_step(&message);
         if matches!(step, Err(Refused::Forgotten { .. })) && message.term > self.node.raft.term {
             // An older copy has lost the term as well.
             self.node.raft.become_follower(message.term, 0);
@@ -119,9 +119,9 @@ impl Engine for Raft {
         if matches!(step, Ok(true)) {
             // The remaining errors, such as a peer that is no longer a member, are nothing that the sender could fix.
             let _ = self.node.step(message);
-            if let Some(peer) = self.node.raft.prs().get(from.0).filter(|_| self.leads().is_ok()) {
+            if let Some(peer) = self.node.raft.prs().get(from.0).filter(|_| self.ensure_leader().is_ok()) {
                 let matched = peer.matched;
-                self.node.mut_store().trailing.hear(from, matched);
+                self.node.mut_store().trailing.record_progress(from, matched);
             }
         }
         self.overwrite_timeout();
@@ -129,7 +129,7 @@ impl Engine for Raft {
     }
 
     fn propose(&mut self, command: Bytes) -> Result<Index, Refused> {
-        self.leads()?;
+        self.ensure_leader()?;
         // An empty entry is the engine's own.
         if command.is_empty() {
             return Err(Refused::Malformed);
@@ -143,18 +143,18 @@ impl Engine for Raft {
         Ok(Index(self.node.raft.raft_log.last_index()))
     }
 
-    fn read_index(&mut self, ask: u64) -> Result<(), Refused> {
+    fn read_index(&mut self, request_id: u64) -> Result<(), Refused> {
         let raft = &self.node.raft;
         // The engine would silently drop all these.
         if raft.leader_id == 0 {
             return Err(Refused::NotLeader(None));
         }
         let leading = raft.state == StateRole::Leader;
-        if leading && (!raft.commit_to_current_term() || raft.pending_read_count() >= ASKS_MAX) {
+        if leading && (!raft.commit_to_current_term() || raft.pending_read_count() >= READ_INDEXES_MAX) {
             return Err(Refused::Busy);
         }
         let mut context = self.id.to_le_bytes().to_vec();
-        context.extend(ask.to_le_bytes());
+        context.extend(request_id.to_le_bytes());
         let pending = raft.pending_read_count();
         self.node.read_index(context);
         // A single voter confirms it alone, and sends its learners nothing.
@@ -166,7 +166,7 @@ impl Engine for Raft {
     }
 
     fn transfer(&mut self, to: Peer) -> Result<(), Refused> {
-        self.leads()?;
+        self.ensure_leader()?;
         if to.0 == self.id || !self.node.raft.prs().conf().voters().contains(to.0) {
             return Err(Refused::Unsupported);
         }
@@ -177,7 +177,7 @@ impl Engine for Raft {
     }
 
     fn change(&mut self, members: &Members) -> Result<(), Refused> {
-        self.leads()?;
+        self.ensure_leader()?;
         if self.changing() {
             return Err(Refused::ChangePending);
         }
@@ -205,7 +205,7 @@ impl Engine for Raft {
     }
 
     fn applied(&mut self, upto: Index) {
-        self.advance_applied(upto.0.min(self.handed_out));
+        self.advance_applied(upto.0.min(self.delivered));
         self.overwrite_timeout();
     }
 
@@ -232,7 +232,7 @@ impl Engine for Raft {
             News::SnapshotLost => self.node.report_snapshot(peer.0, SnapshotStatus::Failure),
             News::RecordsLost => {
                 // The leader's lease may still rest on this server.
-                self.deaf = self.config.election_ticks() + 1;
+                self.vote_ban_ticks = self.config.election_ticks() + 1;
                 self.node.raft.become_follower(self.node.raft.term + 1, 0);
             }
         }
@@ -240,7 +240,7 @@ impl Engine for Raft {
     }
 
     fn claim(&self, members: &Members) -> Option<Claim> {
-        self.claimed(members)
+        self.build_claim(members)
     }
 
     fn fingerprint(&self, index: Index) -> Option<u32> {
@@ -266,7 +266,7 @@ impl Engine for Raft {
             leading,
             epoch: raft.term,
             committed: Index(raft.raft_log.committed),
-            told: Index(self.told.max(raft.raft_log.committed)),
+            told: Index(self.leader_commit.max(raft.raft_log.committed)),
             applied: Index(raft.raft_log.applied()),
             last: Index(raft.raft_log.last_index()),
             end: LogEnd { epoch: raft.raft_log.last_term().into(), index: raft.raft_log.last_index() },
@@ -288,7 +288,7 @@ impl Raft {
         }
     }
 
-    fn leads(&self) -> Result<(), Refused> {
+    fn ensure_leader(&self) -> Result<(), Refused> {
         let raft = &self.node.raft;
         if raft.state == StateRole::Leader {
             return Ok(());
@@ -315,13 +315,13 @@ impl Raft {
         Members { voters: with_nodes(voters), learners: with_nodes(learners) }
     }
 
-    /// The changes from the current members to the wished ones, and the nodes of the latter.
-    fn difference(&self, wished: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
+    /// The changes from the current members to the target ones, and the nodes of the latter.
+    fn difference(&self, target: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
         let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect::<BTreeSet<u64>>();
-        let voters = ids(&wished.voters);
-        let learners = ids(&wished.learners);
-        let names: Names = wished.all().map(|member| (member.engine.0, member.node)).collect();
-        if !wished.is_sane() {
+        let voters = ids(&target.voters);
+        let learners = ids(&target.learners);
+        let names: Names = target.all().map(|member| (member.engine.0, member.node)).collect();
+        if !target.is_sane() {
             return Err(Refused::Malformed);
         }
         let now = self.conf();

@@ -38,14 +38,14 @@ impl Raft {
                 // The engine limits `commit` to what the peer has acknowledged; the leader's own commit index goes into
                 // `index`, for `Status::told`.
                 message.index = self.node.raft.raft_log.committed;
-                // For `has_forgotten`. The term of a compacted entry is 0.
+                // For `has_lost_entries`. The term of a compacted entry is 0.
                 message.log_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
             }
             let to = EngineId(message.to);
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.node.mut_store().trailing.sent_snapshot(to, message.get_snapshot().get_metadata().index);
             }
-            let parts = parts(message).into_iter().filter_map(Message::of);
+            let parts = split_append(message).into_iter().filter_map(Message::of);
             envelopes.extend(parts.map(|part| (to, Envelope(Content::Raft(Box::new(part))))));
         }
         envelopes
@@ -101,7 +101,7 @@ impl Raft {
 }
 
 /// The engine merges appends to one peer regardless of their size (`batch_append`).
-fn parts(mut message: pb::Message) -> Vec<pb::Message> {
+fn split_append(mut message: pb::Message) -> Vec<pb::Message> {
     if message.entries.iter().map(cost).sum::<usize>() <= APPEND_BYTES_MAX {
         return vec![message];
     }

@@ -16,21 +16,21 @@ use std::collections::{BTreeMap, VecDeque};
 /// Maximum number of appends on their way to one peer.
 const APPENDS_MAX: usize = 64;
 /// Maximum size of the proposals that wait for agreement.
-const UNAGREED_BYTES_MAX: u64 = 64 << 20;
+const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 
 /// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
 pub fn bootstrap(members: &Members) -> Snapshot {
-    beginning(members, Index(1), 1)
+    initial_snapshot(members, Index(1), 1)
 }
 
 /// What a Raft engine starts from that goes on where a log of any kind ends. `epoch`: the last one of that log's engine.
 pub fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
     let vote = Vote { term: epoch, vote: 0, commit: last.0 };
-    Claim { commands, snapshot: beginning(members, last, epoch), vote: vote.encode() }
+    Claim { commands, snapshot: initial_snapshot(members, last, epoch), vote: vote.encode() }
 }
 
 /// A snapshot that no log leads to.
-fn beginning(members: &Members, index: Index, term: u64) -> Snapshot {
+fn initial_snapshot(members: &Members, index: Index, term: u64) -> Snapshot {
     let sorted = members.sorted();
     let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
     let conf = Conf { voters: ids(&sorted.voters), learners: ids(&sorted.learners), ..Conf::default() };
@@ -70,8 +70,8 @@ impl Raft {
             rng,
             timeout: 0,
             // Differs from the current state, so that the first timeout is drawn.
-            drawn_for: (StateRole::Leader, u64::MAX),
-            deaf: if restarted { config.election_ticks() + 1 } else { 0 },
+            timeout_chosen_for: (StateRole::Leader, u64::MAX),
+            vote_ban_ticks: if restarted { config.election_ticks() + 1 } else { 0 },
             config,
             confs: VecDeque::from([(
                 base.0,
@@ -79,25 +79,25 @@ impl Raft {
                 names,
             )]),
             names: handle.iter().flat_map(|handle| handle.names.iter().copied()).collect(),
-            agreed: VecDeque::new(),
-            handed_out: base.0,
+            undelivered: VecDeque::new(),
+            delivered: base.0,
             queued: VecDeque::new(),
             batch: 0,
-            unwritten: 0,
+            unwritten_bytes: 0,
             written: Vote::of(&hard),
             durable: vote.unwrap_or_default(),
             compaction: None,
-            forgotten: 0,
+            discarded_before: 0,
             transferred: None,
             ticks: 0,
             read_round: None,
             candidacy_ticks: 1,
             probes: BTreeMap::new(),
             acceptance: None,
-            told: 0,
+            leader_commit: 0,
         };
         raft.overwrite_timeout();
-        raft.elect_alone();
+        raft.campaign_if_only_voter();
         raft.overwrite_timeout();
         Ok(raft)
     }
@@ -162,7 +162,7 @@ fn settings(id: EngineId, applied: u64, config: &Config) -> raft::Config {
         pre_vote: true,
         read_only_option: ReadOnlyOption::Safe,
         batch_append: true,
-        max_uncommitted_size: UNAGREED_BYTES_MAX,
+        max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
         max_committed_size_per_ready: TURN_BYTES_MAX as u64,
         ..raft::Config::default()
     }

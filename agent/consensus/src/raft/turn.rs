@@ -2,7 +2,7 @@
 //! disk (`stored`).
 
 use super::codec::{Change, Entry, Handle, Vote};
-use super::{Agreed, Committed, Queued, Raft, succeed};
+use super::{Committed, Delivery, PendingBatch, Raft, succeed};
 use crate::{Batch, Claim, Envelope, Index, Members, Peer, Ready, Snapshot, Write};
 use bytes::Bytes;
 use raft::eraftpb as pb;
@@ -13,17 +13,17 @@ const QUEUED_MAX: usize = 4096;
 
 impl Raft {
     pub(super) fn turn(&mut self) -> Option<Ready> {
-        if !self.node.has_ready() && !self.can_hand_out() && self.compaction.is_none() {
+        if !self.node.has_ready() && !self.can_deliver() && self.compaction.is_none() {
             return None;
         }
         self.node.mut_store().free_some();
         self.batch += 1;
         let mut turn = Ready { batch: Batch(self.batch), ..Ready::default() };
-        let mut queued = Queued { batch: self.batch, ..Queued::default() };
+        let mut queued = PendingBatch { batch: self.batch, ..PendingBatch::default() };
         if self.node.has_ready() {
             self.take_ready(&mut turn, &mut queued);
         }
-        self.hand_out(&mut turn);
+        self.deliver_committed(&mut turn);
         self.take_compaction(&mut turn);
         self.forget(&mut turn);
         if self.queued.len() >= QUEUED_MAX && turn.store.is_empty() && !turn.sync {
@@ -33,19 +33,20 @@ impl Raft {
         turn.then = queued.envelopes.len();
         queued.sync = turn.sync;
         queued.vote = self.written;
-        queued.promises = turn.store.iter().any(|write| matches!(write, Write::Vote { guard: true, .. }));
-        self.unwritten += queued.bytes;
+        queued.has_unsynced_vote = turn.store.iter().any(|write| matches!(write, Write::Vote { guard: true, .. }));
+        self.unwritten_bytes += queued.bytes;
         self.queued.push_back(queued);
         Some(turn)
     }
 
     /// Between `ready` and `advance_append_async` the engine must not be called.
-    fn take_ready(&mut self, turn: &mut Ready, queued: &mut Queued) {
+    fn take_ready(&mut self, turn: &mut Ready, queued: &mut PendingBatch) {
         let mut ready = self.node.ready();
         let messages = ready.take_messages();
         turn.now = self.envelopes(messages);
         for state in ready.take_read_states() {
-            turn.reads.extend(self.own_ask(&state.request_ctx).map(|ask| (ask, Index(state.index))));
+            turn.reads
+                .extend(self.own_read_request(&state.request_ctx).map(|request_id| (request_id, Index(state.index))));
         }
         if !ready.snapshot().is_empty() {
             queued.installed = Some(self.install(ready.snapshot(), turn));
@@ -63,11 +64,11 @@ impl Raft {
             self.write_vote(Vote::of(hard), turn);
         }
         turn.sync = ready.must_sync();
-        let answers = ready.take_persisted_messages();
-        let (now, then) = answers.into_iter().partition(|message| self.may_precede_disk(message));
+        let after_disk = ready.take_persisted_messages();
+        let (now, then) = after_disk.into_iter().partition(|message| self.may_precede_disk(message));
         turn.now.extend(self.envelopes(now));
         queued.envelopes = self.envelopes(then);
-        self.agreed.extend(ready.take_committed_entries().into_iter().map(Agreed::Entry));
+        self.undelivered.extend(ready.take_committed_entries().into_iter().map(Delivery::Entry));
         queued.number = Some(ready.number());
         self.node.advance_append_async(ready);
     }
@@ -86,7 +87,7 @@ impl Raft {
         self.confs.clear();
         self.confs.push_back((handle.index, handle.conf.clone(), self.names.clone()));
         // Everything not yet handed out lies inside the snapshot.
-        self.agreed.clear();
+        self.undelivered.clear();
         self.compaction = None;
         self.node.mut_store().install(handle.clone());
         let snapshot = self.snapshot_of(&handle);
@@ -99,16 +100,16 @@ impl Raft {
     }
 
     /// The number of the request in a read index's context, if it came from this server.
-    fn own_ask(&self, context: &[u8]) -> Option<u64> {
-        let (id, ask) = context.split_first_chunk::<8>()?;
-        (u64::from_le_bytes(*id) == self.id).then_some(u64::from_le_bytes(ask.try_into().ok()?))
+    fn own_read_request(&self, context: &[u8]) -> Option<u64> {
+        let (id, request_id) = context.split_first_chunk::<8>()?;
+        (u64::from_le_bytes(*id) == self.id).then_some(u64::from_le_bytes(request_id.try_into().ok()?))
     }
 
     /// A change of members waits until its commit index is on disk; everything else is handed out at once.
-    fn can_hand_out(&self) -> bool {
-        match self.agreed.front() {
-            Some(Agreed::Entry(entry)) if is_change(entry) => {
-                entry.index <= self.durable.commit || !self.durability_is_coming(entry.index)
+    fn can_deliver(&self) -> bool {
+        match self.undelivered.front() {
+            Some(Delivery::Entry(entry)) if is_change(entry) => {
+                entry.index <= self.durable.commit || !self.will_be_durable(entry.index)
             }
             Some(_) => true,
             None => false,
@@ -116,26 +117,26 @@ impl Raft {
     }
 
     /// A queued, synced batch will make the commit index `index` durable.
-    fn durability_is_coming(&self, index: u64) -> bool {
+    fn will_be_durable(&self, index: u64) -> bool {
         self.queued.iter().any(|queued| queued.sync && queued.vote.commit >= index)
     }
 
-    fn hand_out(&mut self, turn: &mut Ready) {
-        while let Some(next) = self.agreed.front() {
-            if let Agreed::Entry(entry) = next
+    fn deliver_committed(&mut self, turn: &mut Ready) {
+        while let Some(next) = self.undelivered.front() {
+            if let Delivery::Entry(entry) = next
                 && is_change(entry)
                 && entry.index > self.durable.commit
             {
                 self.make_commit_durable(entry.index, turn);
                 return;
             }
-            match self.agreed.pop_front() {
-                Some(Agreed::Entry(entry)) => {
-                    self.handed_out = entry.index;
+            match self.undelivered.pop_front() {
+                Some(Delivery::Entry(entry)) => {
+                    self.delivered = entry.index;
                     let committed = self.committed(entry);
                     turn.apply.push(committed);
                 }
-                Some(Agreed::Snapshot(snapshot)) => turn.apply.push(Committed::Snapshot(snapshot)),
+                Some(Delivery::Snapshot(snapshot)) => turn.apply.push(Committed::Snapshot(snapshot)),
                 None => return,
             }
         }
@@ -144,7 +145,7 @@ impl Raft {
     /// The commit index is written lazily, so a server could restart at a point before a change that it had applied,
     /// and vote with the old members. Hence the commit index of a change is on disk before the change takes effect.
     fn make_commit_durable(&mut self, index: u64, turn: &mut Ready) {
-        if self.durability_is_coming(index) {
+        if self.will_be_durable(index) {
             return;
         }
         if self.written.commit < index || turn.store.is_empty() {
@@ -205,8 +206,8 @@ impl Raft {
     /// The log store need not keep entries that are no longer in memory: they cannot be sent to any peer.
     fn forget(&mut self, turn: &mut Ready) {
         let start = self.node.raft.store().start();
-        if start > self.forgotten {
-            self.forgotten = start;
+        if start > self.discarded_before {
+            self.discarded_before = start;
             turn.store.push(Write::Forget(start));
         }
     }
@@ -225,12 +226,12 @@ impl Raft {
     }
 
     /// Everything after what was handed out, and a snapshot at the end of the log with only these members.
-    pub(super) fn claimed(&self, members: &Members) -> Option<Claim> {
+    pub(super) fn build_claim(&self, members: &Members) -> Option<Claim> {
         let log = &self.node.raft.raft_log;
         let applied = log.applied();
         let last = log.last_index();
         // The host does not have a snapshot yet that is being written to disk, nor what was agreed but not handed out.
-        if self.installs() || self.handed_out != applied {
+        if self.installs() || self.delivered != applied {
             return None;
         }
         let tail = match last > applied {
@@ -250,7 +251,7 @@ impl Raft {
         if let Some(synced) = done.iter().rposition(|queued| queued.sync) {
             self.durable = done[synced].vote;
         }
-        self.unwritten -= done.iter().map(|queued| queued.bytes).sum::<usize>();
+        self.unwritten_bytes -= done.iter().map(|queued| queued.bytes).sum::<usize>();
         let envelopes = done.iter_mut().flat_map(|queued| std::mem::take(&mut queued.envelopes)).collect();
         if let Some(number) = done.iter().rev().find_map(|queued| queued.number) {
             self.node.on_persist_ready(number);
@@ -258,12 +259,12 @@ impl Raft {
         // The engine must learn here that a stored snapshot is applied, or a later election would stop the process. A
         // snapshot that is followed by another one on its way to the disk is skipped: the host only has the state of
         // the last one.
-        let overtaken = self.queued.iter().any(|queued| queued.installed.is_some());
+        let is_superseded = self.queued.iter().any(|queued| queued.installed.is_some());
         let installed = done.into_iter().rev().find_map(|queued| queued.installed);
-        if let Some(snapshot) = installed.filter(|_| !overtaken) {
+        if let Some(snapshot) = installed.filter(|_| !is_superseded) {
             self.advance_applied(snapshot.index.0);
-            self.handed_out = self.handed_out.max(snapshot.index.0);
-            self.agreed.push_front(Agreed::Snapshot(snapshot));
+            self.delivered = self.delivered.max(snapshot.index.0);
+            self.undelivered.push_front(Delivery::Snapshot(snapshot));
         }
         envelopes
     }

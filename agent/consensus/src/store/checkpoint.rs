@@ -58,7 +58,7 @@ impl LogStore {
         // Left by an interrupted migration, or by a store that was moved away.
         let leftovers = self.options.directory.list();
         let cleared = leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.clear_away(number)));
-        if self.witness().saw_unless_exhausted("remove", cleared)?.is_none() {
+        if self.witness().record_unless_exhausted("remove", cleared)?.is_none() {
             return Ok(false);
         }
         let Some(file) = self.create(1)? else { return Ok(false) };
@@ -81,7 +81,7 @@ impl LogStore {
             self.checkpoint(&[], &States::new())?;
             for number in released {
                 // A full copy-on-write file system can refuse this. The next start tries again.
-                self.witness().saw_unless_exhausted("remove", self.options.directory.remove(number))?;
+                self.witness().record_unless_exhausted("remove", self.options.directory.remove(number))?;
             }
         }
         Ok(())
@@ -89,7 +89,7 @@ impl LogStore {
 
     /// `None`: not now, for lack of space or descriptors.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        self.witness().saw_unless_exhausted("create", self.options.directory.create(number))
+        self.witness().record_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 

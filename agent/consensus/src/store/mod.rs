@@ -36,6 +36,7 @@
 mod checkpoint;
 mod compaction;
 mod directory;
+mod failure;
 mod frame;
 mod integrity;
 #[cfg(feature = "malformed")]
@@ -51,14 +52,13 @@ mod segments;
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
 mod watermark;
-mod witness;
 
 pub(crate) use directory::segment_name;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
+pub use failure::Witness;
 pub use integrity::Integrity;
 pub(crate) use open::io_refused;
 pub use open::{Identity, LogStore, OpenError, REBUILD, Shown, open_database, open_log, reopen_log, stored_node};
-pub use witness::Witness;
 
 use super::{EngineId, Snapshot, Write};
 use bytes::Bytes;

@@ -2,10 +2,10 @@
 
 use super::compaction::Compaction;
 use super::directory::{SEGMENT_BYTES, SegmentOptions};
+use super::failure::{RecordingBackend, Witness};
 use super::record;
 use super::replay::Replayed;
 use super::segments::Segments;
-use super::witness::{Watched, Witness};
 use super::{CHUNKS, Integrity, LOG, META, Recovered, row};
 use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
@@ -148,7 +148,7 @@ pub fn open_database(
     cache_bytes: usize,
 ) -> Result<(Database, Witness), OpenError> {
     let witness = Witness::default();
-    let watched = Watched::new(backend, witness.clone());
+    let watched = RecordingBackend::new(backend, witness.clone());
     // As redb documents, it may panic on a damaged file where an integrity check would have refused it, and the check
     // itself reads the damaged pages. Nothing but the message survives the unwinding.
     let opened = catch_unwind(AssertUnwindSafe(|| {

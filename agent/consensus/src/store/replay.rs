@@ -121,7 +121,7 @@ impl LogStore {
         for number in leftovers {
             let is_covered = number < extents.last();
             let removed = if is_covered { self.options.directory.remove(number) } else { self.clear_away(number) };
-            let removed = self.witness().saw_unless_exhausted("remove", removed);
+            let removed = self.witness().record_unless_exhausted("remove", removed);
             removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);

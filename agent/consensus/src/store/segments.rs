@@ -1,8 +1,8 @@
 //! The segments of an open store: appends to the newest one, and keeps track of what each one holds.
 
+use super::failure::Witness;
 use super::frame::{Frame, Origin, Suffix};
 use super::watermark::Watermark;
-use super::witness::Witness;
 use crate::{EngineId, Write};
 use bytes::Bytes;
 use redb::StorageBackend;
@@ -186,8 +186,8 @@ impl Segments {
         let origin = Origin { engine: self.engine, segment: self.extents.last() };
         let offset = self.extents.active.length;
         let bytes = origin.seal(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
-        self.witness.saw("write", self.file.write(offset, &bytes))?;
-        self.witness.saw("sync", self.file.sync_data())?;
+        self.witness.record("write", self.file.write(offset, &bytes))?;
+        self.witness.record("sync", self.file.sync_data())?;
         frame.suffixes.iter().for_each(|suffix| self.extents.add(suffix));
         self.last_bytes = bytes.len() as u64;
         self.extents.active.length += self.last_bytes;
@@ -222,10 +222,10 @@ impl Segments {
             return Ok(false);
         }
         let grown = self.file.set_len(segment_bytes.max(self.allocated));
-        if self.witness.saw_unless_exhausted("grow", grown)?.is_none() {
+        if self.witness.record_unless_exhausted("grow", grown)?.is_none() {
             return Ok(false);
         }
-        self.witness.saw("sync", self.file.sync_data())?;
+        self.witness.record("sync", self.file.sync_data())?;
         self.reserved = segment_bytes;
         Ok(true)
     }
@@ -244,11 +244,11 @@ impl Segments {
         while self.allocated < goal {
             let count = PAGE - self.allocated % PAGE;
             let written = self.file.write(self.allocated, &[0; PAGE as usize][..count as usize]);
-            if self.witness.saw_unless_exhausted("write", written)?.is_none() {
+            if self.witness.record_unless_exhausted("write", written)?.is_none() {
                 return Ok(());
             }
             self.allocated += count;
         }
-        self.witness.saw("sync", self.file.sync_data())
+        self.witness.record("sync", self.file.sync_data())
     }
 }

@@ -15,8 +15,8 @@ const STALL_MAX: Duration = Duration::from_secs(2);
 /// When each server was last heard, and since when it has been as healthy, or unhealthy, as it is.
 #[derive(Debug, Default)]
 pub struct Pulse {
-    heard: BTreeMap<EngineId, Instant>,
-    judged: BTreeMap<EngineId, (bool, Instant)>,
+    last_heard: BTreeMap<EngineId, Instant>,
+    states: BTreeMap<EngineId, (bool, Instant)>,
     /// The servers that lack entries: where the log of each ends, and since when.
     lagging: BTreeMap<EngineId, (Index, Instant)>,
 }
@@ -24,11 +24,11 @@ pub struct Pulse {
 impl Pulse {
     /// A follower answers every message of the leader, at least ten times a second.
     pub fn hear(&mut self, from: EngineId, now: Instant) {
-        self.heard.insert(from, now);
+        self.last_heard.insert(from, now);
     }
 
     pub(super) fn heard_within(&self, engine: EngineId, span: Duration, now: Instant) -> bool {
-        self.heard.get(&engine).is_some_and(|heard| now.since(*heard) < span)
+        self.last_heard.get(&engine).is_some_and(|last_heard| now.since(*last_heard) < span)
     }
 
     /// For how long a server's log has stayed at `matched`, short of `last`.
@@ -48,9 +48,9 @@ impl Pulse {
     /// Forgets engines that are no longer servers, or all but the leader if this server does not lead.
     pub fn forget(&mut self, status: &Status) {
         let known = |engine: &EngineId| status.leading && status.members.all().any(|member| member.engine == *engine);
-        self.heard.retain(|engine, _| known(engine) || status.leader == Some(*engine));
+        self.last_heard.retain(|engine, _| known(engine) || status.leader == Some(*engine));
         self.lagging.retain(|engine, _| known(engine));
-        self.judged.retain(|engine, _| known(engine));
+        self.states.retain(|engine, _| known(engine));
     }
 
     /// The health of one server at `now`; `None` unless this server leads. `alive`: as gossip sees a follower; for the
@@ -67,15 +67,15 @@ impl Pulse {
             return None;
         }
         let leader = status.leader == Some(engine);
-        let heard = if leader { Some(now) } else { self.heard.get(&engine).copied() };
-        let last_contact = heard.map(|heard| now.since(heard));
+        let last_heard = if leader { Some(now) } else { self.last_heard.get(&engine).copied() };
+        let last_contact = last_heard.map(|last_heard| now.since(last_heard));
         let matched = status.progress.get(&engine).copied().unwrap_or_default();
-        let near = matched > Index(0) && matched.0.saturating_add(rules.max_trailing_logs) >= status.last.0;
-        let keeps_up = leader || (self.stall(now, engine, matched, status.last) <= STALL_MAX && near);
+        let is_close = matched > Index(0) && matched.0.saturating_add(rules.max_trailing_logs) >= status.last.0;
+        let keeps_up = leader || (self.stall(now, engine, matched, status.last) <= STALL_MAX && is_close);
         let healthy = alive && keeps_up && last_contact.is_some_and(|silence| silence <= rules.last_contact_threshold);
-        let (was, since) = *self.judged.entry(engine).or_insert((healthy, now));
+        let (was, since) = *self.states.entry(engine).or_insert((healthy, now));
         let since = if was == healthy { since } else { now };
-        self.judged.insert(engine, (healthy, since));
+        self.states.insert(engine, (healthy, since));
         Some(Health { healthy, last_contact, since })
     }
 }

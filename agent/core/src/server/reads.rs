@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Longest gap in the leader's messages after which a follower still counts as caught up. In a longer one, because
 /// messages were lost or this process did not run, the leader may have committed entries without this server: its next
 /// message shows that it is alive, not that nothing is missing here.
-const SILENCE: Duration = Duration::from_millis(300);
+const LEADER_SILENCE_MAX: Duration = Duration::from_millis(300);
 /// Interval at which a follower has a quorum confirm its leader. A leader in a minority keeps sending heartbeats for up
 /// to two of its own election timeouts, however long those are.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,29 +18,29 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 /// Reads that wait until a quorum has confirmed the leader.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    pub(super) next_ask: u64,
+    pub(super) next_request_id: u64,
     /// Waiting for the next read-index request.
     pub(super) queued: Vec<Ticket>,
     /// Under way, with the tick of the request. A request may never be answered: its tickets are then sent with a later
     /// one.
-    pub(super) asked: BTreeMap<u64, (u64, Vec<Ticket>)>,
+    pub(super) in_flight: BTreeMap<u64, (u64, Vec<Ticket>)>,
 }
 
 impl Reads {
     pub(super) fn waiting(&self) -> usize {
-        self.queued.len() + self.asked.values().map(|(_, tickets)| tickets.len()).sum::<usize>()
+        self.queued.len() + self.in_flight.values().map(|(_, tickets)| tickets.len()).sum::<usize>()
     }
 
     /// Re-queues reads whose read-index request was sent at `tick` or earlier.
-    pub(super) fn strand(&mut self, tick: u64) {
-        let stranded = self.asked.extract_if(.., |_, (at, _)| *at <= tick).flat_map(|(_, (_, tickets))| tickets);
-        self.queued.extend(stranded);
+    pub(super) fn requeue(&mut self, tick: u64) {
+        let expired = self.in_flight.extract_if(.., |_, (at, _)| *at <= tick).flat_map(|(_, (_, tickets))| tickets);
+        self.queued.extend(expired);
     }
 
     /// The answer has the commit index at the time of its request, and so answers every earlier request too.
-    pub(super) fn answered(&mut self, ask: u64) -> impl Iterator<Item = Ticket> {
-        let later = self.asked.split_off(&ask.saturating_add(1));
-        std::mem::replace(&mut self.asked, later).into_values().flat_map(|(_, tickets)| tickets)
+    pub(super) fn complete(&mut self, request_id: u64) -> impl Iterator<Item = Ticket> {
+        let later = self.in_flight.split_off(&request_id.saturating_add(1));
+        std::mem::replace(&mut self.in_flight, later).into_values().flat_map(|(_, tickets)| tickets)
     }
 }
 
@@ -53,9 +53,9 @@ pub(super) struct CatchUp {
     /// The leadership that it follows; each one begins anew.
     epoch: u64,
     /// When the leader was last heard.
-    heard: Instant,
+    last_contact: Instant,
     /// The leader was heard in this turn.
-    news: bool,
+    has_new_contact: bool,
     /// When the leader was heard, and the commit index that it had reported by then, until that is applied.
     behind: Option<(Instant, Index)>,
     /// The first read-index request to this leader, and when it was sent.
@@ -67,13 +67,13 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     /// A message of the leader came.
-    pub(super) fn hear(&mut self, now: Instant) {
-        let unconfirmed = self.first.is_some_and(|(_, asked)| now.since(asked) > CONFIRM_INTERVAL);
-        if self.done && (unconfirmed || now.since(self.heard) > SILENCE) {
+    pub(super) fn record_contact(&mut self, now: Instant) {
+        let unconfirmed = self.first.is_some_and(|(_, sent_at)| now.since(sent_at) > CONFIRM_INTERVAL);
+        if self.done && (unconfirmed || now.since(self.last_contact) > LEADER_SILENCE_MAX) {
             *self = Self { epoch: self.epoch, ..Self::default() };
         }
-        self.heard = now;
-        self.news = true;
+        self.last_contact = now;
+        self.has_new_contact = true;
     }
 
     /// Ends a turn. Returns the time up to which nothing is missing here, if it has advanced.
@@ -81,15 +81,15 @@ impl CatchUp {
         if self.epoch != status.epoch {
             *self = Self { epoch: status.epoch, ..Self::default() };
         }
-        let news = std::mem::take(&mut self.news);
+        let has_new_contact = std::mem::take(&mut self.has_new_contact);
         if !self.done {
             self.done = self.target.is_some_and(|index| status.applied >= index);
-            return self.first.filter(|_| self.done).map(|(_, asked)| asked);
+            return self.first.filter(|_| self.done).map(|(_, sent_at)| sent_at);
         }
-        if news {
-            self.behind.get_or_insert((self.heard, status.told));
+        if has_new_contact {
+            self.behind.get_or_insert((self.last_contact, status.told));
         }
-        self.behind.take_if(|(_, told)| *told <= status.applied).map(|(heard, _)| heard)
+        self.behind.take_if(|(_, commit)| *commit <= status.applied).map(|(last_contact, _)| last_contact)
     }
 }
 

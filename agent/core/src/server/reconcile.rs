@@ -21,14 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-const ALIVE: &str = "Agent alive and reachable";
-const GONE: &str = "Agent not live or unreachable";
+const ALIVE_OUTPUT: &str = "Agent alive and reachable";
+const FAILED_OUTPUT: &str = "Agent not live or unreachable";
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 /// How long a node must be unknown to gossip before the date of its failure counts.
 const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of members in one slice; each needs one write at most.
-const SLICE: usize = 256;
+const SLICE_MAX: usize = 256;
 /// Maximum number of removed nodes whose addresses are remembered.
 const REMOVED_MAX: usize = 16_384;
 /// The key of node metadata that every agent registers.
@@ -54,7 +54,7 @@ pub struct Reconciler {
     /// Position of the next member to look at.
     next: usize,
     /// Number of members that the current pass has still to look at; `None` between two passes.
-    left: Option<usize>,
+    remaining: Option<usize>,
 }
 
 impl Reconciler {
@@ -70,28 +70,28 @@ impl Reconciler {
     ) -> Vec<Command> {
         self.awaits_registration &= !self.is_finished();
         let gone = members.iter().filter(|member| !member.is_live());
-        let mut commands: Vec<Command> = gone.filter_map(|member| self.gone_wish(member, store, me)).collect();
+        let mut commands: Vec<Command> = gone.filter_map(|member| self.dead_member_write(member, store, me)).collect();
         let living = LazyCell::new(|| -> BTreeSet<Uuid> {
             members.iter().filter(|member| member.is_live()).map(|member| member.id).collect()
         });
-        let left = self.left.unwrap_or(usize::MAX).min(members.len());
+        let remaining = self.remaining.unwrap_or(usize::MAX).min(members.len());
         let from = if self.next < members.len() { self.next } else { 0 };
         let slice = members.get(from..).unwrap_or_default();
-        let slice = slice.get(..SLICE.min(left)).unwrap_or(slice);
+        let slice = slice.get(..SLICE_MAX.min(remaining)).unwrap_or(slice);
         let alive = slice.iter().filter(|member| member.is_live());
         let living = |id| living.contains(&id);
         for member in alive {
             commands.extend(if self.trust == GossipTrust::Full || member.id == me {
-                alive_wish(member, store, living)
+                live_member_write(member, store, living)
             } else {
-                self.untrusted_wish(member, store, living)
+                self.untrusted_member_write(member, store, living)
             });
         }
         self.next = from + slice.len();
-        self.left = Some(left - slice.len()).filter(|left| *left > 0);
+        self.remaining = Some(remaining - slice.len()).filter(|remaining| *remaining > 0);
         if self.is_finished() {
             self.next = 0;
-            self.look_for_strangers(now, members, store, reap_after, &mut commands);
+            self.handle_unknown_nodes(now, members, store, reap_after, &mut commands);
         }
         commands
     }
@@ -105,9 +105,9 @@ impl Reconciler {
         // Anyone with the gossip key can displace a failed member by taking its name.
         self.reaped.retain(|_, member| !names.contains(&folded(&member.name)));
         self.reaped.retain(|id, member| {
-            store
-                .node_by_id(*id)
-                .is_some_and(|node| is_at(node, member) && serf_health(store, &node.name) == Some(Status::Critical))
+            store.node_by_id(*id).is_some_and(|node| {
+                has_address_of(node, member) && serf_health(store, &node.name) == Some(Status::Critical)
+            })
         });
     }
 
@@ -134,23 +134,29 @@ impl Reconciler {
 
     /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
     /// row was written.
-    fn gone_wish(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
+    fn dead_member_write(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
         let trusted = self.trust == GossipTrust::Full;
         let node = store.node_by_id(member.id).filter(|node| trusted || is_agent(store, node))?;
         match member.status {
             MemberStatus::Left if member.id == me => None,
-            MemberStatus::Left if trusted || is_at(node, member) => Some(self.remove(node)),
+            MemberStatus::Left if trusted || has_address_of(node, member) => Some(self.remove(node)),
             _ => failure_write(store, &node.name),
         }
     }
 
     /// The write for a live member that may have nothing but the gossip key.
-    fn untrusted_wish(&mut self, member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+    fn untrusted_member_write(
+        &mut self,
+        member: &Member,
+        store: &Store,
+        living: impl Fn(Uuid) -> bool,
+    ) -> Option<Command> {
         let by_name = store.node(&member.name);
         let by_id = store.node_by_id(member.id);
         let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
         let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
-        let is_registered = !is_renamed && by_id.is_some_and(|node| is_at(node, member) && is_agent(store, node));
+        let is_registered =
+            !is_renamed && by_id.is_some_and(|node| has_address_of(node, member) && is_agent(store, node));
         if is_registered && was_server && !member.is_server() && !member.tags.is_empty() {
             return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
         }
@@ -158,11 +164,11 @@ impl Reconciler {
         let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
         let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
         if is_registered || is_new || replaces_server {
-            return alive_wish(member, store, living);
+            return live_member_write(member, store, living);
         }
         self.awaits_registration = true;
         let former = by_id.filter(|node| is_renamed && is_agent(store, node));
-        if let Some(node) = former.filter(|node| is_at(node, member)) {
+        if let Some(node) = former.filter(|node| has_address_of(node, member)) {
             // As if it had left: the agent's token may not cover its former name.
             return Some(self.remove(node));
         }
@@ -189,16 +195,16 @@ impl Reconciler {
     /// To be called when the list of members has changed, or when not all writes were proposed: a pass that is under
     /// way then looks at all members once more.
     pub fn look_again(&mut self) {
-        self.left = self.left.map(|_| usize::MAX);
+        self.remaining = self.remaining.map(|_| usize::MAX);
     }
 
     /// Whether the last pass has looked at all members.
     pub const fn is_finished(&self) -> bool {
-        self.left.is_none()
+        self.remaining.is_none()
     }
 
     /// Looks for nodes that gossip does not know. Names are compared as in the catalog.
-    fn look_for_strangers(
+    fn handle_unknown_nodes(
         &mut self,
         now: Instant,
         members: &[Member],
@@ -210,7 +216,7 @@ impl Reconciler {
         let ids: BTreeMap<Uuid, &Member> = members.iter().map(|member| (member.id, member)).collect();
         let names: BTreeSet<_> = members.iter().map(|member| folded(&member.name)).collect();
         let is_known = |node: &Node| match node.id {
-            Some(id) => ids.get(&id).is_some_and(|member| trusted || is_at(node, member)),
+            Some(id) => ids.get(&id).is_some_and(|member| trusted || has_address_of(node, member)),
             None => names.contains(&folded(&node.name)),
         };
         if std::mem::take(&mut self.has_date_jumped) {
@@ -245,7 +251,7 @@ fn is_agent(store: &Store, node: &Node) -> bool {
     node.meta.contains_key(VERSION_META) || serf_health(store, &node.name).is_some()
 }
 
-fn is_at(node: &Node, member: &Member) -> bool {
+fn has_address_of(node: &Node, member: &Member) -> bool {
     node.address.parse() == Ok(member.address.ip())
 }
 
@@ -270,20 +276,20 @@ fn health(node: &NodeName, status: Status) -> Check {
         id: CheckId::from(SERF_HEALTH),
         name: "Serf Health Status".to_owned(),
         status,
-        output: if status == Status::Passing { ALIVE } else { GONE }.to_owned(),
+        output: if status == Status::Passing { ALIVE_OUTPUT } else { FAILED_OUTPUT }.to_owned(),
         ..Check::default()
     }
 }
 
 /// The write for a living member. `living`: whether the member with this id is alive.
-fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+fn live_member_write(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
     // Tags say what a member is: until they are known there is nothing to write.
     if member.tags.is_empty() {
         return None;
     }
     let stored = store.node(&member.name);
-    let usurped = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
-    if usurped.is_some_and(|node| node.id.is_some_and(living)) {
+    let displaced = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
+    if displaced.is_some_and(|node| node.id.is_some_and(living)) {
         // Two living members have the same name: the first keeps it, or each pass would remove the other's services.
         return None;
     }
@@ -292,10 +298,10 @@ fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> 
     let node_fits = same_node.is_some_and(|node| node.address == address);
     let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
     let service = consul_service(member);
-    let service_fits = service.as_ref().is_none_or(|wished| {
+    let service_fits = service.as_ref().is_none_or(|desired| {
         same_node.is_some()
-            && store.service(&member.name, &wished.id).is_some_and(|found| {
-                (found.port, &found.meta, &found.address) == (wished.port, &wished.meta, &wished.address)
+            && store.service(&member.name, &desired.id).is_some_and(|found| {
+                (found.port, &found.meta, &found.address) == (desired.port, &desired.meta, &desired.address)
             })
     });
     if node_fits && healthy && service_fits {
@@ -311,7 +317,7 @@ fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> 
     // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
     // again.
     let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());
-    let mut ops: Vec<TxnOp> = usurped
+    let mut ops: Vec<TxnOp> = displaced
         .into_iter()
         .chain(renamed)
         .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index)))
@@ -321,7 +327,7 @@ fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> 
         let register = Register { node, skip_node_update: true, service, checks: vec![health] };
         return Some(Command::Register(Box::new(register)));
     }
-    let index = stored.filter(|_| usurped.is_none()).map(|node| node.modify_index);
+    let index = stored.filter(|_| displaced.is_none()).map(|node| node.modify_index);
     ops.push(TxnOp::Put(TxnPut::Node(Box::new(node)), index));
     ops.extend(service.map(|service| TxnOp::Put(TxnPut::Service(Box::new(service)), None)));
     ops.push(TxnOp::Put(TxnPut::Check(Box::new(health)), None));

@@ -38,10 +38,10 @@ use uuid::Uuid;
 /// One tick of the engine's clock.
 pub const TICK: Duration = Duration::from_millis(50);
 /// Number of ticks between two read-index requests for the lease, the same as between heartbeats.
-const ASK_TICKS: u64 = 2;
+const READ_INDEX_TICKS: u64 = 2;
 /// Number of ticks after which an unanswered read-index request counts as lost. Much longer than any round trip, since
 /// a later answer serves no read.
-const ASK_LOST_TICKS: u64 = 20;
+const READ_INDEX_TIMEOUT_TICKS: u64 = 20;
 /// Maximum number of reads that wait for a quorum; more are refused.
 const READS_MAX: usize = 16_384;
 /// Maximum number of writes that wait to be applied; more are refused.
@@ -86,7 +86,7 @@ pub struct Replica {
     lease: Lease,
     store: Store,
     /// States that arrived with messages in this turn; the engine installs at most one of them.
-    arrived: BTreeMap<Index, Store>,
+    received_states: BTreeMap<Index, Store>,
     /// The state that the engine was told to compact to.
     compacting: Option<(Index, Store)>,
     /// The state of the last compaction or installation, sent to peers that lag.
@@ -109,7 +109,7 @@ pub struct Replica {
     ticks: u64,
     catch_up: CatchUp,
     status: Status,
-    pulse: Pulse,
+    server_health: Pulse,
     disk: DiskMonitor,
     deferred: Deferred,
     notices: Notices<Envelope>,
@@ -131,12 +131,12 @@ impl Replica {
             saved: Some((status.applied, store.clone())),
             view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
-            arrived: BTreeMap::new(),
+            received_states: BTreeMap::new(),
             compacting: None,
             writes: BTreeMap::new(),
             next_write: rng.number(),
             admission: Admission::default(),
-            reads: Reads { next_ask: rng.number() >> 1, ..Reads::default() },
+            reads: Reads { next_request_id: rng.number() >> 1, ..Reads::default() },
             clock: None,
             touched: BTreeSet::new(),
             replaced: true,
@@ -148,7 +148,7 @@ impl Replica {
             ticks: 0,
             catch_up: CatchUp::default(),
             status,
-            pulse: Pulse::default(),
+            server_health: Pulse::default(),
             disk: DiskMonitor::default(),
             deferred: Deferred::default(),
             notices: Notices::new(),
@@ -218,9 +218,9 @@ impl Replica {
     }
 
     pub fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
-        self.pulse.hear(from, now);
+        self.server_health.hear(from, now);
         match (envelope.needs_state(), state) {
-            (Some(index), Some(state)) => drop(self.arrived.insert(index, state)),
+            (Some(index), Some(state)) => drop(self.received_states.insert(index, state)),
             // Installing it without its state would leave the catalog as it was, behind a log that says otherwise.
             (Some(index), None) => {
                 tracing::warn!("{from} sent the snapshot at index {index} without its state; it will be sent again");
@@ -229,7 +229,7 @@ impl Replica {
             (None, _) => {}
         }
         if self.status.leader == Some(from) {
-            self.catch_up.hear(now);
+            self.catch_up.record_contact(now);
         }
         match self.engine.step(from, envelope) {
             Ok(()) => {}
@@ -264,8 +264,8 @@ impl Replica {
     }
 
     /// On the leader: whether a peer responds.
-    pub(super) fn hears(&self, peer: EngineId, now: Instant) -> bool {
-        self.pulse.heard_within(peer, SILENT_AFTER / 4, now)
+    pub(super) fn is_responsive(&self, peer: EngineId, now: Instant) -> bool {
+        self.server_health.heard_within(peer, SILENT_AFTER / 4, now)
     }
 
     pub fn news(&mut self, peer: EngineId, news: News) {
@@ -316,20 +316,20 @@ impl Replica {
             return;
         }
         self.reads.queued.push(ticket);
-        if self.reads.asked.is_empty() {
-            self.ask(now);
+        if self.reads.in_flight.is_empty() {
+            self.request_read_index(now);
         }
     }
 
     /// Asks a quorum to confirm all queued reads. It also renews the lease, and so is useful without any.
-    fn ask(&mut self, now: Instant) {
-        let ask = self.reads.next_ask;
-        self.reads.next_ask += 1;
-        self.lease.asked(ask, &self.status, now);
-        match self.engine.read_index(ask) {
+    fn request_read_index(&mut self, now: Instant) {
+        let request_id = self.reads.next_request_id;
+        self.reads.next_request_id += 1;
+        self.lease.asked(request_id, &self.status, now);
+        match self.engine.read_index(request_id) {
             Ok(()) => {
                 let tickets = std::mem::take(&mut self.reads.queued);
-                self.reads.asked.insert(ask, (self.ticks, tickets));
+                self.reads.in_flight.insert(request_id, (self.ticks, tickets));
             }
             Err(_) if !self.status.leading => {
                 let refused = self.reads.queued.drain(..);
@@ -349,7 +349,7 @@ impl Replica {
     pub fn abandon(&mut self, effects: &mut Vec<Effect>) {
         let writes = std::mem::take(&mut self.writes).into_values().map(|(ticket, _)| (ticket, Answer::Unknown));
         let writes = writes.chain(self.admission.refuse_all(Unserved::NoLeader));
-        self.reads.strand(u64::MAX);
+        self.reads.requeue(u64::MAX);
         let reads = self.reads.queued.drain(..).map(|ticket| (ticket, Answer::Unserved(Unserved::NoLeader)));
         effects.extend(writes.chain(reads).map(|(ticket, answer)| Effect::Answer { ticket, answer }));
     }
@@ -382,27 +382,27 @@ impl Replica {
         self.deferred.tick();
         self.engine.tick();
         self.status = self.engine.status();
-        if self.ticks.is_multiple_of(ASK_TICKS) {
+        if self.ticks.is_multiple_of(READ_INDEX_TICKS) {
             // The view shows how long ago the leader was heard.
             self.dirty = true;
-            self.reads.strand(self.ticks.saturating_sub(ASK_LOST_TICKS));
+            self.reads.requeue(self.ticks.saturating_sub(READ_INDEX_TIMEOUT_TICKS));
             if self.status.leading || !self.reads.queued.is_empty() {
-                self.ask(now);
+                self.request_read_index(now);
             }
-            self.ask_to_catch_up(now);
+            self.request_commit_index(now);
         }
     }
 
     /// Asks the leader for its commit index, unless this server has caught up.
-    fn ask_to_catch_up(&mut self, now: Instant) {
+    fn request_commit_index(&mut self, now: Instant) {
         if self.catch_up.done || self.status.leading || self.catch_up.target.is_some() {
             return;
         }
-        let ask = self.reads.next_ask;
-        self.reads.next_ask += 1;
+        let request_id = self.reads.next_request_id;
+        self.reads.next_request_id += 1;
         // Any later answer will do as well: otherwise each answer of a slow leader would come too late.
-        if self.engine.read_index(ask).is_ok() && self.catch_up.first.is_none() {
-            self.catch_up.first = Some((ask, now));
+        if self.engine.read_index(request_id).is_ok() && self.catch_up.first.is_none() {
+            self.catch_up.first = Some((request_id, now));
         }
     }
 
@@ -417,10 +417,10 @@ impl Replica {
         self.fail_over(now, effects);
         loop {
             while let Some(ready) = self.engine.ready() {
-                self.carry_out(ready, effects)?;
+                self.handle_ready(ready, effects)?;
             }
             self.status = self.engine.status();
-            if !self.begin_compaction() && !self.ask_again(now) && !self.admit_next(now) {
+            if !self.begin_compaction() && !self.request_queued_reads(now) && !self.admit_next(now) {
                 break;
             }
         }
@@ -429,8 +429,8 @@ impl Replica {
         }
         let due = self.deferred.take_due();
         self.submit(due, effects);
-        self.arrived.clear();
-        self.settle(now);
+        self.received_states.clear();
+        self.update_view(now);
         self.fail_pending_writes(now);
         self.publish(now, effects);
         effects.extend(self.answers.drain(..).map(|(ticket, answer)| Effect::Answer { ticket, answer }));
@@ -449,20 +449,20 @@ impl Replica {
     }
 
     /// Reads that came while a request was under way are sent with the next one, as soon as the first is answered.
-    fn ask_again(&mut self, now: Instant) -> bool {
-        if self.reads.queued.is_empty() || !self.reads.asked.is_empty() {
+    fn request_queued_reads(&mut self, now: Instant) -> bool {
+        if self.reads.queued.is_empty() || !self.reads.in_flight.is_empty() {
             return false;
         }
-        self.ask(now);
-        !self.reads.asked.is_empty()
+        self.request_read_index(now);
+        !self.reads.in_flight.is_empty()
     }
 
-    fn carry_out(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    fn handle_ready(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         self.send(ready.now, effects);
         let mut state = None;
         for write in &ready.store {
             let (snapshot, found) = match write {
-                Write::Install(snapshot) => (snapshot, self.arrived.remove(&snapshot.index)),
+                Write::Install(snapshot) => (snapshot, self.received_states.remove(&snapshot.index)),
                 Write::Compact(snapshot) => {
                     let begun = self.compacting.take().filter(|(index, _)| *index == snapshot.index);
                     (snapshot, begun.map(|(_, store)| store))
@@ -493,8 +493,8 @@ impl Replica {
         if let Some(upto) = upto {
             self.engine.applied(upto);
         }
-        for (ask, index) in ready.reads {
-            self.safe(ask, index);
+        for (request_id, index) in ready.reads {
+            self.complete_read_index(request_id, index);
         }
         Ok(())
     }
@@ -573,21 +573,21 @@ impl Replica {
         self.answers.push((ticket, answer));
     }
 
-    fn safe(&mut self, ask: u64, index: Index) {
+    fn complete_read_index(&mut self, request_id: u64, index: Index) {
         let status = self.engine.status();
         // A leader that was confirmed had the newest state when it asked.
-        let confirmed = self.lease.asked_at(ask).filter(|_| status.leading);
+        let confirmed = self.lease.asked_at(request_id).filter(|_| status.leading);
         self.view.heard = self.view.heard.max(confirmed.unwrap_or_default());
-        self.lease.answered(ask, &status);
-        if self.catch_up.target.is_none() && self.catch_up.first.is_some_and(|(first, _)| first <= ask) {
+        self.lease.answered(request_id, &status);
+        if self.catch_up.target.is_none() && self.catch_up.first.is_some_and(|(first, _)| first <= request_id) {
             self.catch_up.target = Some(index);
         }
-        let tickets = self.reads.answered(ask);
+        let tickets = self.reads.complete(request_id);
         self.answers.extend(tickets.map(|ticket| (ticket, Answer::ReadAt(index))));
     }
 
     /// Updates what follows from a turn: log time, lease, readiness.
-    fn settle(&mut self, now: Instant) {
+    fn update_view(&mut self, now: Instant) {
         if self.settled() {
             let base_ms = self.store.time_ms();
             // A restored snapshot may come from a log whose time was ahead of this one's: continue from there.
@@ -606,7 +606,8 @@ impl Replica {
         let lease_until = self.lease.until(&self.status);
         // The engine names a silent leader until its election timeout, or for ever with a full disk. Requests must not
         // wait for that one.
-        let is_heard = |peer: &EngineId| self.status.leading || self.pulse.heard_within(*peer, OUTDATED_AFTER, now);
+        let is_heard =
+            |peer: &EngineId| self.status.leading || self.server_health.heard_within(*peer, OUTDATED_AFTER, now);
         let leader = self.status.leader.filter(is_heard).and_then(|peer| {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
@@ -639,7 +640,7 @@ impl Replica {
             return;
         }
         self.view.store = self.store.clone();
-        self.view.servers = self.judge_servers(now);
+        self.view.servers = self.server_states(now);
         let touched = Touched {
             all: std::mem::take(&mut self.replaced),
             watches: std::mem::take(&mut self.touched).into_iter().collect(),
@@ -647,8 +648,8 @@ impl Replica {
         effects.push(Effect::Publish { view: Arc::new(self.view.clone()), touched });
     }
 
-    fn judge_servers(&mut self, now: Instant) -> Arc<[Server]> {
-        self.pulse.forget(&self.status);
+    fn server_states(&mut self, now: Instant) -> Arc<[Server]> {
+        self.server_health.forget(&self.status);
         let members = &self.status.members;
         members
             .all()
@@ -663,7 +664,7 @@ impl Replica {
                     leader,
                     voter: members.is_voter(member.engine),
                     last_index: self.status.progress.get(&member.engine).copied().unwrap_or_default(),
-                    health: self.pulse.judge(now, member.engine, alive, &self.status, self.store.autopilot()),
+                    health: self.server_health.judge(now, member.engine, alive, &self.status, self.store.autopilot()),
                 }
             })
             .collect()

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a server must be as it is before that is told: most pauses are over at once.
-const LASTS: Duration = Duration::from_secs(3);
+const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -30,22 +30,22 @@ impl Reports {
         }
         self.next = Some(now + INTERVAL);
         let before = std::mem::take(&mut self.seen);
-        let mut wishes = Vec::new();
+        let mut commands = Vec::new();
         for server in servers.iter().filter(|server| !server.name.is_empty()) {
             let Some(state) = server.state(last, store.autopilot()) else { continue };
             let since =
                 before.get(&server.name).filter(|(was, _)| is_same(*was, state)).map_or(now, |(_, since)| *since);
             self.seen.insert(server.name.clone(), (state, since));
-            let told = || store.server_state(&server.name).map_or(ServerState::Follows, |(state, _)| state);
-            let news = match state {
+            let recorded = || store.server_state(&server.name).map_or(ServerState::Follows, |(state, _)| state);
+            let has_changed = match state {
                 ServerState::Leads => !std::mem::replace(&mut self.leads, true),
-                state => now.since(since) >= LASTS && !is_same(told(), state),
+                state => now.since(since) >= STABLE_AFTER && !is_same(recorded(), state),
             };
-            if news {
-                wishes.push(Command::Server { node: server.name.clone(), state });
+            if has_changed {
+                commands.push(Command::Server { node: server.name.clone(), state });
             }
         }
-        wishes
+        commands
     }
 
     /// That this server leads was not told after all.
@@ -55,11 +55,11 @@ impl Reports {
 }
 
 /// Whether nothing is new about a server that does not lead. By how much it trails changes all the time.
-const fn is_same(told: ServerState, now: ServerState) -> bool {
+const fn is_same(recorded: ServerState, now: ServerState) -> bool {
     match now {
-        ServerState::Leads | ServerState::Follows => told.is_well(),
-        ServerState::Trails { .. } => matches!(told, ServerState::Trails { .. }),
-        ServerState::Silent => matches!(told, ServerState::Silent),
+        ServerState::Leads | ServerState::Follows => recorded.is_well(),
+        ServerState::Trails { .. } => matches!(recorded, ServerState::Trails { .. }),
+        ServerState::Silent => matches!(recorded, ServerState::Silent),
     }
 }
 
@@ -94,13 +94,13 @@ mod tests {
         let mut reports = Reports::default();
         let mut store = Store::default();
         let mut index = 0;
-        let mut told = |now, servers: Vec<Server>, level: Option<u32>| {
+        let mut recorded = |now, servers: Vec<Server>, level: Option<u32>| {
             let mut apply = |command: Command| {
                 index += 1;
                 store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
             };
             level.map(Command::FeatureLevel).into_iter().for_each(&mut apply);
-            let wishes = reports.wish(at(now), &servers, Index(1000), &store);
+            let commands = reports.wish(at(now), &servers, Index(1000), &store);
             let mut apply = |command: Command| {
                 index += 1;
                 store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
@@ -109,21 +109,21 @@ mod tests {
                 Command::Server { node, state } => format!("{node} {state:?}"),
                 other => panic!("{other:?}"),
             };
-            let texts: Vec<String> = wishes.iter().map(state).collect();
-            wishes.into_iter().for_each(&mut apply);
+            let texts: Vec<String> = commands.iter().map(state).collect();
+            commands.into_iter().for_each(&mut apply);
             texts
         };
-        assert_eq!(told(0, servers(0, 0), None), [""; 0], "older servers could not read it");
-        assert_eq!(told(1, servers(0, 0), Some(JOURNAL_LEVEL)), ["atlas Leads"]);
-        assert_eq!(told(10, servers(400, 0), None), [""; 0], "most pauses are over at once");
-        assert_eq!(told(12, servers(0, 0), None), [""; 0]);
-        assert_eq!(told(14, servers(400, 0), None), [""; 0]);
-        assert_eq!(told(17, servers(300, 0), None), ["boreas Trails { entries: 300 }"]);
-        assert_eq!(told(18, servers(500, 0), None), [""; 0], "by how much changes all the time");
-        assert_eq!(told(19, servers(500, 5000), None), [""; 0]);
-        assert_eq!(told(22, servers(500, 8000), None), ["boreas Silent"]);
-        assert_eq!(told(23, servers(0, 0), None), [""; 0]);
-        assert_eq!(told(26, servers(0, 900), None), ["boreas Follows"]);
-        assert_eq!(told(90, servers(250, 900), None), [""; 0], "a steady cluster writes nothing");
+        assert_eq!(recorded(0, servers(0, 0), None), [""; 0], "older servers could not read it");
+        assert_eq!(recorded(1, servers(0, 0), Some(JOURNAL_LEVEL)), ["atlas Leads"]);
+        assert_eq!(recorded(10, servers(400, 0), None), [""; 0], "most pauses are over at once");
+        assert_eq!(recorded(12, servers(0, 0), None), [""; 0]);
+        assert_eq!(recorded(14, servers(400, 0), None), [""; 0]);
+        assert_eq!(recorded(17, servers(300, 0), None), ["boreas Trails { entries: 300 }"]);
+        assert_eq!(recorded(18, servers(500, 0), None), [""; 0], "by how much changes all the time");
+        assert_eq!(recorded(19, servers(500, 5000), None), [""; 0]);
+        assert_eq!(recorded(22, servers(500, 8000), None), ["boreas Silent"]);
+        assert_eq!(recorded(23, servers(0, 0), None), [""; 0]);
+        assert_eq!(recorded(26, servers(0, 900), None), ["boreas Follows"]);
+        assert_eq!(recorded(90, servers(250, 900), None), [""; 0], "a steady cluster writes nothing");
     }
 }

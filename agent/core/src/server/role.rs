@@ -4,6 +4,7 @@
 //! No socket, disk or clock: messages, membership changes and time come in, effects go out.
 
 mod bootstrap;
+mod foreign;
 mod history;
 mod integrity;
 mod leader;
@@ -12,7 +13,6 @@ mod membership;
 pub mod operate;
 pub mod recovery;
 mod sessions;
-mod strangers;
 pub(super) mod upgrade;
 
 pub use history::History;
@@ -40,17 +40,17 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Interval between two full passes over the members; changes are handled as they arrive.
-const FULL_PASS: Duration = Duration::from_secs(60);
+const FULL_PASS_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between passes while work is pending, such as learners or a change of the configuration.
-const SHORT_PASS: Duration = Duration::from_secs(1);
+const SHORT_PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay of the pass that gives a newly registered agent its `serfHealth`.
-const REGISTRATION_PASS: Duration = Duration::from_millis(20);
+const REGISTRATION_DELAY: Duration = Duration::from_millis(20);
 /// Batch numbers of writes that bypass the engine, whose own numbers start at 1: a cluster id, the log's integrity, a
 /// recovered state and a promise.
-const FOUNDED: u64 = 0;
-const INTEGRITY: u64 = u64::MAX - 2;
-const RECOVERED: u64 = u64::MAX - 1;
-const PROMISED: u64 = u64::MAX;
+const CLUSTER_BATCH: u64 = 0;
+const INTEGRITY_BATCH: u64 = u64::MAX - 2;
+const RECOVERY_BATCH: u64 = u64::MAX - 1;
+const PROMISE_BATCH: u64 = u64::MAX;
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl RoleConfig {
     fn replica(
         &self,
         cluster: Uuid,
-        held: &Recovered,
+        recovered_log: &Recovered,
         store: Store,
         rng: &mut Rng,
         now: Instant,
@@ -88,7 +88,7 @@ impl RoleConfig {
                  for Paxos, bootstrap a cluster of several servers and restore a snapshot there"
             );
         }
-        let engine = (self.engine)(running, held, &self.consensus, rng.split())?;
+        let engine = (self.engine)(running, recovered_log, &self.consensus, rng.split())?;
         Ok(Replica::new(engine, Lease::new(super::replica::TICK, self.consensus.multiplier), store, rng, now))
     }
 }
@@ -105,10 +105,10 @@ pub enum CannotStart {
 }
 
 /// Why there is no cluster yet, since when, and whether it was logged.
-struct Reason {
+struct BootstrapWait {
     reason: String,
     since: Instant,
-    told: bool,
+    is_logged: bool,
 }
 
 /// See the module documentation.
@@ -122,7 +122,7 @@ pub struct Role {
     bootstrap: Bootstrap,
     next_poll: Instant,
     /// Why there is no cluster yet.
-    waiting: Option<Reason>,
+    bootstrap_wait: Option<BootstrapWait>,
     reconciler: Reconciler,
     reports: Reports,
     electorate: Electorate,
@@ -134,16 +134,16 @@ pub struct Role {
     established: Vec<Candidate>,
     next_pass: Instant,
     /// Index of the leader's own last write; the next pass waits until it is applied.
-    under_way: Index,
+    last_proposed: Index,
     /// Index of the last command that ends a session. Until it is applied, the store still lists the same sessions as
     /// expired.
-    expiring: Index,
+    last_expiry: Index,
     was_settled: bool,
-    orders: Vec<operate::Order>,
+    operations: Vec<operate::Operation>,
     upgrade: upgrade::Upgrade,
-    recovering: Option<recovery::Recovering>,
+    recovering: Option<recovery::PendingRecovery>,
     /// When there was last a leader, since this process started.
-    followed: Option<Instant>,
+    last_led_at: Option<Instant>,
     /// Since when there is no leader, and whether it was logged.
     leaderless: Option<(Instant, bool)>,
     /// This server wants to leave, and waits until it is no longer a voter.
@@ -183,7 +183,7 @@ impl Role {
             history: History::None,
             bootstrap,
             next_poll: now,
-            waiting: None,
+            bootstrap_wait: None,
             reconciler: Reconciler::default(),
             reports: Reports::default(),
             electorate,
@@ -191,13 +191,13 @@ impl Role {
             claims: None,
             established: Vec::new(),
             next_pass: now,
-            under_way: Index(0),
-            expiring: Index(0),
+            last_proposed: Index(0),
+            last_expiry: Index(0),
             was_settled: false,
-            orders: Vec::new(),
+            operations: Vec::new(),
             upgrade: upgrade::Upgrade::default(),
             recovering: None,
-            followed: None,
+            last_led_at: None,
             leaderless: None,
             leaving: false,
             rng,
@@ -252,10 +252,10 @@ impl Role {
             && let Some(cluster) = cluster
         {
             let outputs = self.bootstrap.heard(cluster);
-            self.carry_out(outputs, now, effects);
+            self.handle_bootstrap_outputs(outputs, now, effects);
             if self.replica.is_none() && !self.bootstrap.is_bound() && self.config.algorithm.fits(cluster).is_ok() {
                 // The leader of this cluster has added this server as a learner.
-                self.found(cluster, None, now, effects);
+                self.enter_cluster(cluster, None, now, effects);
             }
         }
         if cluster == self.cluster {
@@ -265,12 +265,12 @@ impl Role {
 
     pub fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
         match (batch, self.cluster, &mut self.replica) {
-            (INTEGRITY, ..) => {}
-            (RECOVERED, ..) => self.recovered(now, effects),
-            (FOUNDED, Some(cluster), _) => self.bootstrap.joined(cluster),
-            (PROMISED, ..) => {
+            (INTEGRITY_BATCH, ..) => {}
+            (RECOVERY_BATCH, ..) => self.recovered(now, effects),
+            (CLUSTER_BATCH, Some(cluster), _) => self.bootstrap.joined(cluster),
+            (PROMISE_BATCH, ..) => {
                 let outputs = self.bootstrap.persisted();
-                self.carry_out(outputs, now, effects);
+                self.handle_bootstrap_outputs(outputs, now, effects);
             }
             (_, _, Some(replica)) => replica.stored(batch, effects),
             (_, _, None) => {}
@@ -279,7 +279,7 @@ impl Role {
 
     /// Whether this server has a log, but has not known a leader since its start.
     pub(crate) const fn is_returning(&self) -> bool {
-        self.cluster.is_some() && self.followed.is_none()
+        self.cluster.is_some() && self.last_led_at.is_none()
     }
 
     /// Whether this server has caught up and knows a leader.
@@ -288,7 +288,7 @@ impl Role {
     }
 
     /// Whether a voter is this server, or alive as far as gossip knows.
-    fn lives(&self, voter: &Voter) -> bool {
+    fn is_voter_alive(&self, voter: &Voter) -> bool {
         voter.engine == self.engine || alive(&self.members, voter)
     }
 
@@ -305,7 +305,7 @@ impl Role {
     }
 
     pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
-        self.resolve(&mut command);
+        self.generate_ids(&mut command);
         match &mut self.replica {
             Some(replica) if command.level() > replica.store().feature_level() => {
                 let needed = command.level();
@@ -338,10 +338,10 @@ impl Role {
         replica.timer(now);
         replica.finish(now, effects)?;
         self.verify(now, effects)?;
-        self.mind_leader(now);
+        self.watch_leader(now);
         self.store_hold(effects);
-        if !self.orders.is_empty() {
-            self.carry_out_orders(now, effects);
+        if !self.operations.is_empty() {
+            self.advance_operations(now, effects);
             if let Some(replica) = &mut self.replica {
                 replica.finish(now, effects)?;
             }
@@ -350,7 +350,7 @@ impl Role {
         let settled = replica.settled();
         if replica.nodes_changed() {
             // A client may have overwritten what gossip knows better, such as a node that has just left.
-            let delay = if self.reconciler.awaits_registration { REGISTRATION_PASS } else { SHORT_PASS };
+            let delay = if self.reconciler.awaits_registration { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
         if settled && !self.was_settled {
@@ -358,20 +358,20 @@ impl Role {
             self.reconciler.restart();
             self.reports = Reports::default();
             self.electorate = Electorate::new(self.config.me, self.config.reap_after);
-            self.under_way = Index(0);
-            self.expiring = Index(0);
+            self.last_proposed = Index(0);
+            self.last_expiry = Index(0);
         }
         self.was_settled = settled;
         if settled && now >= self.next_pass {
-            self.lead(now);
+            self.run_leader_pass(now);
             if let Some(replica) = &mut self.replica {
                 replica.finish(now, effects)?;
             }
         } else if now >= self.next_pass {
-            self.next_pass = now + FULL_PASS;
+            self.next_pass = now + FULL_PASS_INTERVAL;
         }
         if settled {
-            self.report(now, effects)?;
+            self.report_server_states(now, effects)?;
         }
         self.expire_sessions(now, effects)
     }
@@ -384,7 +384,7 @@ impl Role {
         }
         // Bootstrap knows servers by their ids, and operators by their names.
         let servers = self.members.iter().filter(|member| member.is_server());
-        let reason = self.waiting.as_ref()?.reason.clone();
+        let reason = self.bootstrap_wait.as_ref()?.reason.clone();
         let reason = servers.fold(reason, |reason, server| reason.replace(&server.id.to_string(), &server.name));
         Some(Condition::new(ConditionKind::NoCluster, reason))
     }

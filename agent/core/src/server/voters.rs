@@ -32,7 +32,7 @@ pub struct Electorate {
     me: Uuid,
     /// How long gossip may not know a voter before it counts as gone.
     reap_after: Duration,
-    well_since: BTreeMap<EngineId, Instant>,
+    healthy_since: BTreeMap<EngineId, Instant>,
     /// Learners that are not alive. Every wiped data directory leaves one behind.
     gone_since: BTreeMap<EngineId, Instant>,
     /// Voters that gossip has known while this leader led: one that it no longer knows was reaped or pruned.
@@ -63,7 +63,7 @@ impl Electorate {
         Self {
             me,
             reap_after,
-            well_since: BTreeMap::new(),
+            healthy_since: BTreeMap::new(),
             gone_since: BTreeMap::new(),
             known: BTreeSet::new(),
             unknown_since: BTreeMap::new(),
@@ -108,12 +108,12 @@ impl Electorate {
             // A leaving server waits to hear that it is no longer a voter, but a leader stops talking to servers that
             // it has removed: one that does not follow yet would wait in vain.
             let follows = || progress.matched.get(&voter.engine).is_some_and(|matched| matched.0 > 0);
-            let said = |(_, tags): &(&Member, ServerTags)| tags.leaving && (follows() || !alive(voter));
+            let announced_leave = |(_, tags): &(&Member, ServerTags)| tags.leaving && (follows() || !alive(voter));
             voter.node != me
                 && (gossip.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Left)
-                    || servers.get(&voter.node).is_some_and(said))
+                    || servers.get(&voter.node).is_some_and(announced_leave))
         };
-        let mut wish = current.clone();
+        let mut target = current.clone();
         self.watch_learners(now, current, progress, alive);
         self.watch_unknown(now, current, gossip);
         self.watch_failed(now, current, gossip, rules);
@@ -124,26 +124,26 @@ impl Electorate {
             let since = self.unknown_since.get(&voter.engine);
             since.is_some_and(|since| self.known.contains(&voter.engine) || now.since(*since) >= self.reap_after)
         };
-        let mut stay: Vec<Voter> = current.voters.iter().filter(|voter| !left(voter)).copied().collect();
-        let mut spare = stay.len().saturating_sub(rules.min_quorum as usize);
-        stay.retain(|voter| {
-            let goes = rules.cleanup_dead_servers && spare > 0 && forgotten(voter);
-            spare -= usize::from(goes);
-            !goes
+        let mut remaining: Vec<Voter> = current.voters.iter().filter(|voter| !left(voter)).copied().collect();
+        let mut spare = remaining.len().saturating_sub(rules.min_quorum as usize);
+        remaining.retain(|voter| {
+            let is_removed = rules.cleanup_dead_servers && spare > 0 && forgotten(voter);
+            spare -= usize::from(is_removed);
+            !is_removed
         });
-        self.remove_failed(now, &mut stay, rules);
-        if keeps_quorum(stay.iter().filter(|voter| alive(voter)).count(), stay.len()) {
-            wish.voters = stay;
+        self.remove_failed(now, &mut remaining, rules);
+        if keeps_quorum(remaining.iter().filter(|voter| alive(voter)).count(), remaining.len()) {
+            target.voters = remaining;
         }
         let gone = |learner: &Voter| {
             rules.cleanup_dead_servers
                 && self.gone_since.get(&learner.engine).is_some_and(|since| now.since(*since) >= LEARNER_GONE_AFTER)
         };
-        wish.learners.retain(|learner| !left(learner) && !gone(learner));
+        target.learners.retain(|learner| !left(learner) && !gone(learner));
 
-        add_newcomers(&mut wish, &servers, cluster);
-        if wish != *current {
-            return Some(wish);
+        add_new_servers(&mut target, &servers, cluster);
+        if target != *current {
+            return Some(target);
         }
         self.promote(now, current, rules, alive)
     }
@@ -155,7 +155,7 @@ impl Electorate {
         progress: &Progress<'_>,
         alive: impl Fn(&Voter) -> bool,
     ) {
-        let well = |learner: &&Voter| {
+        let is_healthy = |learner: &&Voter| {
             alive(learner)
                 && progress.matched.get(&learner.engine).is_some_and(|matched| {
                     let reach = matched.0.saturating_add(progress.rules.max_trailing_logs);
@@ -163,7 +163,7 @@ impl Electorate {
                 })
         };
         track(&mut self.gone_since, current.learners.iter().filter(|learner| !alive(learner)), now);
-        track(&mut self.well_since, current.learners.iter().filter(well), now);
+        track(&mut self.healthy_since, current.learners.iter().filter(is_healthy), now);
     }
 
     fn watch_unknown(&mut self, now: Instant, current: &Members, gossip: &[Member]) {
@@ -202,22 +202,22 @@ impl Electorate {
         alive: impl Fn(&Voter) -> bool,
     ) -> Option<Members> {
         let ready = |learner: &&Voter| {
-            let since = self.well_since.get(&learner.engine);
+            let since = self.healthy_since.get(&learner.engine);
             since.is_some_and(|since| now.since(*since) >= rules.server_stabilization_time)
         };
         let learner = *current.learners.iter().find(ready)?;
-        let mut wish = current.clone();
-        let gone = wish
+        let mut target = current.clone();
+        let gone = target
             .voters
             .iter()
             .position(|voter| voter.node == learner.node)
-            .or_else(|| wish.voters.iter().position(|voter| rules.cleanup_dead_servers && !alive(voter)));
+            .or_else(|| target.voters.iter().position(|voter| rules.cleanup_dead_servers && !alive(voter)));
         if let Some(gone) = gone {
-            wish.voters.remove(gone);
+            target.voters.remove(gone);
         }
-        wish.learners.retain(|other| other.engine != learner.engine);
-        wish.voters.push(learner);
-        Some(wish)
+        target.learners.retain(|other| other.engine != learner.engine);
+        target.voters.push(learner);
+        Some(target)
     }
 }
 
@@ -231,8 +231,8 @@ fn voters_min(rules: &Autopilot) -> usize {
 }
 
 /// New servers start as learners.
-fn add_newcomers(wish: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTags)>, cluster: Uuid) {
-    let known: BTreeSet<EngineId> = wish.all().map(|voter| voter.engine).collect();
+fn add_new_servers(target: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTags)>, cluster: Uuid) {
+    let known: BTreeSet<EngineId> = target.all().map(|voter| voter.engine).collect();
     for (&node, (member, tags)) in servers {
         let fits = tags.cluster.is_none_or(|theirs| theirs == cluster) && tags.algorithm.fits(cluster).is_ok();
         if let Some(engine) = tags.engine
@@ -241,8 +241,8 @@ fn add_newcomers(wish: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTa
             && fits
             && !known.contains(&engine)
         {
-            wish.learners.retain(|learner| learner.node != node);
-            wish.learners.push(Voter { engine, node });
+            target.learners.retain(|learner| learner.node != node);
+            target.learners.push(Voter { engine, node });
         }
     }
 }

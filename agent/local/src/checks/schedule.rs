@@ -26,7 +26,7 @@ const BATCH_WINDOW: Duration = Duration::from_millis(25);
 const SCRIPTS_MAX: usize = 128;
 const SOCKETS_MAX: usize = 512;
 /// How soon a run is repeated that the agent lacked something for, unless the check's interval is shorter.
-const LACK_RETRY: Duration = Duration::from_secs(5);
+const RESOURCE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often servers are asked for the checks that an alias of another node follows.
 const ALIAS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,7 +55,7 @@ pub struct Judged {
 #[derive(Debug, Default)]
 pub struct Checks {
     runners: BTreeMap<Arc<str>, Runner>,
-    lanes: [Lane; 2],
+    pools: [Pool; 2],
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
     running: BTreeMap<Run, Running>,
     ttl: BTreeSet<(Instant, Arc<str>)>,
@@ -79,28 +79,28 @@ enum Phase {
     Running(Run),
     /// The run of an earlier check with this id is being cancelled.
     Blocked,
-    Beating(Instant),
+    AwaitingUpdate(Instant),
     /// A TTL check that has expired, until the next report; an alias.
-    Silent,
+    Idle,
 }
 
 #[derive(Debug)]
 struct Running {
     key: Arc<str>,
-    lane: usize,
+    pool: usize,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct Pool {
     due: BTreeSet<(Instant, Arc<str>)>,
     running: usize,
 }
 
-fn lane_of(kind: &Kind) -> usize {
+fn pool_of(kind: &Kind) -> usize {
     if kind.is_script() || matches!(kind, Kind::OsService(_)) { 1 } else { 0 }
 }
 
-const LANE_MAX: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
+const POOL_LIMITS: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
 
 impl Checks {
     /// Begins a check, replacing the one with the same key. `beat` is how long a TTL check may stay silent at first.
@@ -111,13 +111,13 @@ impl Checks {
             Kind::Ttl(ttl) => {
                 let deadline = now + beat.unwrap_or(*ttl);
                 self.ttl.insert((deadline, Arc::clone(key)));
-                Phase::Beating(deadline)
+                Phase::AwaitingUpdate(deadline)
             }
             // It has no timer: its status follows that of others on this agent.
-            Kind::Alias { node, .. } if node.is_empty() => Phase::Silent,
+            Kind::Alias { node, .. } if node.is_empty() => Phase::Idle,
             _ if self.running.values().any(|running| running.key == *key) => Phase::Blocked,
             kind => {
-                self.lanes[lane_of(kind)].due.insert((now, Arc::clone(key)));
+                self.pools[pool_of(kind)].due.insert((now, Arc::clone(key)));
                 Phase::Due(now)
             }
         };
@@ -172,15 +172,15 @@ impl Checks {
         self.expiring.remove(key);
         match runner.phase {
             Phase::Due(at) => {
-                self.lanes[lane_of(&runner.spec.kind)].due.remove(&(at, Arc::from(key)));
+                self.pools[pool_of(&runner.spec.kind)].due.remove(&(at, Arc::from(key)));
                 None
             }
-            Phase::Beating(at) => {
+            Phase::AwaitingUpdate(at) => {
                 self.ttl.remove(&(at, Arc::from(key)));
                 None
             }
             Phase::Running(run) => Some(run),
-            Phase::Blocked | Phase::Silent => None,
+            Phase::Blocked | Phase::Idle => None,
         }
     }
 
@@ -190,31 +190,31 @@ impl Checks {
         let (key, Kind::Ttl(ttl)) = (Arc::clone(key), &runner.spec.kind) else { return };
         let old = runner.phase;
         let new = now + *ttl;
-        if let Phase::Beating(at) = old {
+        if let Phase::AwaitingUpdate(at) = old {
             self.ttl.remove(&(at, Arc::clone(&key)));
         }
         self.ttl.insert((new, Arc::clone(&key)));
-        self.runners.get_mut(&key).expect("found just above").phase = Phase::Beating(new);
+        self.runners.get_mut(&key).expect("found just above").phase = Phase::AwaitingUpdate(new);
     }
 
     /// A run has ended. Returns its result if that takes effect; late outcomes of removed checks do not.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome) -> Option<Judged> {
-        let Running { key, lane } = self.running.remove(&run)?;
-        self.lanes[lane].running -= 1;
+        let Running { key, pool } = self.running.remove(&run)?;
+        self.pools[pool].running -= 1;
         let runner = self.runners.get_mut(&key)?;
         let lacking = if let Outcome::Lacking(what) = outcome { Some(what) } else { None };
         let interval = match runner.spec.kind {
             Kind::Alias { .. } => ALIAS_INTERVAL,
             _ => runner.spec.interval,
         };
-        let pause = if lacking.is_some() { interval.min(LACK_RETRY) } else { interval };
+        let delay = if lacking.is_some() { interval.min(RESOURCE_RETRY_DELAY) } else { interval };
         let (next, current) = match runner.phase {
-            Phase::Running(current) if current == run => (now + pause, true),
+            Phase::Running(current) if current == run => (now + delay, true),
             Phase::Blocked => (now, false),
-            Phase::Running(_) | Phase::Due(_) | Phase::Beating(_) | Phase::Silent => return None,
+            Phase::Running(_) | Phase::Due(_) | Phase::AwaitingUpdate(_) | Phase::Idle => return None,
         };
         runner.phase = Phase::Due(next);
-        self.lanes[lane_of(&runner.spec.kind)].due.insert((next, Arc::clone(&key)));
+        self.pools[pool_of(&runner.spec.kind)].due.insert((next, Arc::clone(&key)));
         if !current {
             return None;
         }
@@ -250,14 +250,14 @@ impl Checks {
         let Some(runner) = self.runners.get_mut(key) else { return false };
         match runner.phase {
             Phase::Due(at) => {
-                let due = &mut self.lanes[lane_of(&runner.spec.kind)].due;
+                let due = &mut self.pools[pool_of(&runner.spec.kind)].due;
                 due.remove(&(at, Arc::clone(key)));
                 due.insert((now, Arc::clone(key)));
                 runner.phase = Phase::Due(now);
                 true
             }
             Phase::Running(_) | Phase::Blocked => true,
-            Phase::Beating(_) | Phase::Silent => false,
+            Phase::AwaitingUpdate(_) | Phase::Idle => false,
         }
     }
 
@@ -270,18 +270,18 @@ impl Checks {
         let mut starts = Vec::new();
         while self.window_starts < STARTS_MAX {
             let limit = if starts.is_empty() { now } else { now + BATCH_WINDOW };
-            let Some(lane) = self.next_lane().filter(|lane| self.lane_due(*lane).is_some_and(|at| at <= limit)) else {
+            let Some(pool) = self.next_pool().filter(|pool| self.pool_due(*pool).is_some_and(|at| at <= limit)) else {
                 break;
             };
-            let (_, key) = self.lanes[lane].due.pop_first().expect("its first entry was looked at just above");
+            let (_, key) = self.pools[pool].due.pop_first().expect("its first entry was looked at just above");
             let runner = self.runners.get_mut(&key).expect("only known checks are due");
-            let kept = runner.spec.output_max.min(output_max);
-            let Some(probe) = runner.spec.probe(kept) else { continue };
+            let output_limit = runner.spec.output_max.min(output_max);
+            let Some(probe) = runner.spec.probe(output_limit) else { continue };
             self.runs += 1;
             let run = Run(self.runs);
             runner.phase = Phase::Running(run);
-            self.running.insert(run, Running { key: Arc::clone(&key), lane });
-            self.lanes[lane].running += 1;
+            self.running.insert(run, Running { key: Arc::clone(&key), pool });
+            self.pools[pool].running += 1;
             self.window_starts += 1;
             starts.push(Start { run, key, probe });
         }
@@ -293,7 +293,7 @@ impl Checks {
         let mut expired = Vec::new();
         while self.ttl.first().is_some_and(|(at, _)| *at <= now) {
             let (_, key) = self.ttl.pop_first().expect("its first entry was looked at just above");
-            self.runners.get_mut(&key).expect("only known checks beat").phase = Phase::Silent;
+            self.runners.get_mut(&key).expect("only known checks beat").phase = Phase::Idle;
             expired.push(key);
         }
         expired
@@ -301,31 +301,31 @@ impl Checks {
 
     /// When [`Checks::start_due`] or [`Checks::expire`] has something to do, if nothing else happens.
     pub fn deadline(&self) -> Option<Instant> {
-        let due = self.next_lane().and_then(|lane| self.lane_due(lane)).map(|at| {
+        let due = self.next_pool().and_then(|pool| self.pool_due(pool)).map(|at| {
             // When the limit is reached, checks that are due wait for the next window.
             if self.window_starts >= STARTS_MAX { at.max(self.window_start + START_WINDOW) } else { at }
         });
-        let silent = self.ttl.first().map(|(at, _)| *at);
-        due.into_iter().chain(silent).min()
+        let ttl_expiry = self.ttl.first().map(|(at, _)| *at);
+        due.into_iter().chain(ttl_expiry).min()
     }
 
     /// When a TTL check expires.
     pub fn ttl_deadline(&self, key: &str) -> Option<Instant> {
         match self.runners.get(key)?.phase {
-            Phase::Beating(at) => Some(at),
+            Phase::AwaitingUpdate(at) => Some(at),
             _ => None,
         }
     }
 
-    fn lane_due(&self, lane: usize) -> Option<Instant> {
-        self.lanes[lane].due.first().map(|(at, _)| *at)
+    fn pool_due(&self, pool: usize) -> Option<Instant> {
+        self.pools[pool].due.first().map(|(at, _)| *at)
     }
 
     /// The lane with room whose first check is due earliest.
-    fn next_lane(&self) -> Option<usize> {
-        (0..LANE_MAX.len())
-            .filter(|lane| self.lanes[*lane].running < LANE_MAX[*lane] && !self.lanes[*lane].due.is_empty())
-            .min_by_key(|lane| self.lane_due(*lane))
+    fn next_pool(&self) -> Option<usize> {
+        (0..POOL_LIMITS.len())
+            .filter(|pool| self.pools[*pool].running < POOL_LIMITS[*pool] && !self.pools[*pool].due.is_empty())
+            .min_by_key(|pool| self.pool_due(*pool))
     }
 }
 
@@ -396,7 +396,7 @@ mod tests {
         let run = checks.start_due(Instant(0), 4096)[0].run;
         let judged = checks.outcome(Instant(0), run, &Outcome::Lacking("no files".to_owned())).unwrap();
         assert!(judged.status.is_none() && judged.output.ends_with(": no files"), "{judged:?}");
-        assert_eq!(checks.deadline(), Some(Instant(0) + LACK_RETRY));
+        assert_eq!(checks.deadline(), Some(Instant(0) + RESOURCE_RETRY_DELAY));
     }
 
     #[test]
@@ -504,7 +504,7 @@ mod tests {
                         }
                     }
                 }
-                prop_assert_eq!(checks.lanes[0].running, under_way.len());
+                prop_assert_eq!(checks.pools[0].running, under_way.len());
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Compares one unit of local state with the catalog, and delays changes that affect only the output of a check.
 
 use super::diff::ServiceDiff;
-use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
+use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node};
 use super::{Sync, Unit, scale};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
@@ -16,22 +16,22 @@ use std::time::Duration;
 /// Between full syncs while the feature level is too low for the named ports of a service.
 const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
-const REASON_WITHIN: Duration = Duration::from_secs(10);
+const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
 
 impl Sync {
     /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
     /// match, or if it has to wait for the next full sync.
-    pub(super) fn difference(
+    pub(super) fn next_write(
         &mut self,
         now: Instant,
         unit: &Unit,
         local: &Local,
-        remote: &Remote,
+        remote: &RemoteState,
         rng: &mut Rng,
     ) -> Option<(Command, Credential)> {
         let node = local.node();
         let command = match unit {
-            Unit::Node if remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs)) => return None,
+            Unit::Node if remote.node.as_ref().is_some_and(|remote_row| same_node(node, remote_row)) => return None,
             Unit::Node => {
                 let node = Node::clone(node);
                 Command::Register(Box::new(Register {
@@ -41,23 +41,25 @@ impl Sync {
                     checks: Vec::new(),
                 }))
             }
-            Unit::Place if !remote.has_node(node) => return None,
+            Unit::Coordinate if !remote.has_node(node) => return None,
             Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
-            Unit::Place => {
-                let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
+            Unit::Coordinate => {
+                let coordinate = self
+                    .coordinate
+                    .filter(|coordinate| is_coordinate_outdated(coordinate, remote.coordinate.as_ref()))?;
                 Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
             }
             Unit::Service(key) => {
-                if local.services.get(key).is_some_and(|service| !remote.takes_whole(&service.row)) {
-                    self.schedule_full(now + self.level_delay);
+                if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
+                    self.schedule_full_sync(now + self.level_delay);
                     self.level_delay = LEVEL_INTERVAL;
                 }
                 let mut changed_checks = Vec::new();
                 for check in local.checks_of(key) {
-                    let ours = &local.checks[check];
-                    let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-                    if self.differs(now, (key, check), &ours.row, theirs, rng) {
-                        changed_checks.push(ours);
+                    let local_row = &local.checks[check];
+                    let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+                    if self.is_check_due(now, (key, check), &local_row.row, remote_row, rng) {
+                        changed_checks.push(local_row);
                     }
                 }
                 let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
@@ -68,39 +70,39 @@ impl Sync {
     }
 
     /// Whether a check must be pushed now. If only its output has changed, that may wait.
-    fn differs(
+    fn is_check_due(
         &mut self,
         now: Instant,
         (service, check): (&Key, &Key),
-        ours: &Check,
-        theirs: Option<&Arc<Check>>,
+        local_row: &Check,
+        remote_row: Option<&Arc<Check>>,
         rng: &mut Rng,
     ) -> bool {
         let at = (Arc::clone(service), Arc::clone(check));
-        let Some(theirs) = theirs.filter(|theirs| same_check_but_output(ours, theirs)) else {
+        let Some(remote_row) = remote_row.filter(|remote_row| same_check_but_output(local_row, remote_row)) else {
             return true;
         };
-        if ours.output == theirs.output {
-            self.waiting.remove(&at);
+        if local_row.output == remote_row.output {
+            self.delayed_outputs.remove(&at);
             return false;
         }
         // It decides whether the instance is retained.
-        if is_refusal(&ours.kind, &ours.output) && !is_refusal(&theirs.kind, &theirs.output) {
+        if is_refusal(&local_row.kind, &local_row.output) && !is_refusal(&remote_row.kind, &remote_row.output) {
             return true;
         }
         let interval = self.options.check_update_interval;
-        match self.waiting.until.get(&at) {
+        match self.delayed_outputs.until.get(&at) {
             Some(until) => *until <= now,
             // The first one is what people look for after a registration.
-            None if interval.is_zero() || theirs.output.is_empty() => true,
+            None if interval.is_zero() || remote_row.output.is_empty() => true,
             None => {
-                let pause = interval / 2 + rng.span(interval);
-                let pause = match ours.status {
-                    Status::Passing => pause,
+                let delay = interval / 2 + rng.span(interval);
+                let delay = match local_row.status {
+                    Status::Passing => delay,
                     // The reason of a failure is looked for.
-                    _ => pause.min(REASON_WITHIN * scale(self.members)),
+                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * scale(self.members)),
                 };
-                self.waiting.insert(at, now + pause);
+                self.delayed_outputs.insert(at, now + delay);
                 false
             }
         }

@@ -13,14 +13,14 @@ const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
 impl Sync {
     /// Updates the node's coordinate.
-    pub fn set_coordinate(&mut self, now: Instant, place: Coordinate) {
-        self.place = Some(place);
-        self.place_at.get_or_insert(now);
+    pub fn set_coordinate(&mut self, now: Instant, coordinate: Coordinate) {
+        self.coordinate = Some(coordinate);
+        self.next_coordinate_sync.get_or_insert(now);
     }
 
     /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
     /// It ends at a round date, so that the writes of agents with accurate clocks share one append and one fsync.
-    pub(super) fn place_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
+    pub(super) fn coordinate_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
         let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
         let interval = self.options.coordinate_interval.max(fair);
         let period = COORDINATE_PERIOD.min(interval);

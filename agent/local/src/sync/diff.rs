@@ -3,7 +3,7 @@
 //! A service without checks counts as healthy. So a service is always written together with all its checks, even those
 //! that the catalog is believed to have, and old checks are removed only after the new ones are written.
 
-use super::remote::{Remote, same_service};
+use super::remote::{RemoteState, same_service};
 use crate::credential::Credential;
 use crate::state::{Key, Local, OwnedCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
@@ -23,7 +23,7 @@ pub(super) struct ServiceDiff<'a> {
     /// The empty key stands for the node's own checks.
     pub(super) key: &'a Key,
     pub(super) local: &'a Local,
-    pub(super) remote: &'a Remote,
+    pub(super) remote: &'a RemoteState,
     /// The checks that are due to be written.
     pub(super) changed_checks: &'a [&'a OwnedCheck],
     /// The tokens that must not be tried.
@@ -37,13 +37,15 @@ impl ServiceDiff<'_> {
             return self.update_checks().or_else(|| self.remove_moved_check()).or_else(|| self.remove_extra_check());
         }
         let Some(owned) = self.local.services.get(self.key) else { return self.remove_service() };
-        let ours = self.remote.taken(&owned.row);
+        let local_row = self.remote.supported_subset(&owned.row);
         let write = match self.remote.services.get(self.key) {
-            None => self.register_service(ours),
+            None => self.register_service(local_row),
             // To replace a service of another name, a token needs permission for both.
-            Some(theirs) if theirs.name != ours.name => self.register_service(ours).or_else(|| self.remove_service()),
-            Some(theirs) if !same_service(&ours, theirs) => {
-                self.register_service(ours).or_else(|| self.update_checks())
+            Some(remote_row) if remote_row.name != local_row.name => {
+                self.register_service(local_row).or_else(|| self.remove_service())
+            }
+            Some(remote_row) if !same_service(&local_row, remote_row) => {
+                self.register_service(local_row).or_else(|| self.update_checks())
             }
             Some(_) if self.changed_checks.is_empty() => self.remove_extra_check(),
             Some(_) => self.update_checks(),

@@ -1,6 +1,6 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
-use super::remote::Remote;
+use super::remote::RemoteState;
 use super::{FAILED_BACKOFF_MAX, Fetched, Sync, SyncEffect, SyncError, SyncTicket, Unit, scale};
 use crate::state::{Key, Local};
 use lictor_base::rng::Rng;
@@ -8,9 +8,9 @@ use lictor_base::time::Instant;
 use std::sync::Arc;
 use std::time::Duration;
 
-const FULL_EVERY: Duration = Duration::from_secs(60);
+const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// How often an agent that cannot read its rows writes them again.
-const BLIND_REWRITE: Duration = Duration::from_secs(300);
+const BLIND_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl Sync {
     /// Takes the rows of this node, or the reason why they could not be read.
@@ -37,20 +37,20 @@ impl Sync {
                         self.remote.take().unwrap_or_default()
                     }
                     Fetched::Rows(store) => {
-                        self.known = store.fingerprint().filter(|_| overlapping.is_empty());
-                        self.blind_until = now + BLIND_REWRITE;
-                        let mut remote = Remote::read(&store, &local.node().name);
+                        self.fingerprint = store.fingerprint().filter(|_| overlapping.is_empty());
+                        self.blind_until = now + BLIND_REWRITE_INTERVAL;
+                        let mut remote = RemoteState::read(&store, &local.node().name);
                         overlapping.into_iter().for_each(|command| remote.apply(command));
                         remote
                     }
                     Fetched::Unchanged => self.remote.take().unwrap_or_default(),
                 };
-                self.believe(remote, local);
+                self.replace_remote(remote, local);
                 self.denied.clear();
                 self.refusals.values_mut().for_each(|(_, recurred)| *recurred = false);
                 self.failures.rotate();
-                let every = FULL_EVERY * scale(self.members);
-                self.schedule_full(now + every + rng.span(every));
+                let every = FULL_SYNC_INTERVAL * scale(self.members);
+                self.schedule_full_sync(now + every + rng.span(every));
             }
             Err(error) => {
                 let message = format!("anti-entropy could not read the catalog: {error}");
@@ -58,26 +58,26 @@ impl Sync {
                 self.retry(now, FAILED_BACKOFF_MAX, rng);
             }
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
     /// their own tokens, and trusts those writes instead of its empty reads.
-    pub(super) fn is_blind(&self, remote: &Remote) -> bool {
+    pub(super) fn is_blind(&self, remote: &RemoteState) -> bool {
         remote.node.is_none() && self.denied.contains_key(&Unit::Node)
     }
 
     /// A fresh read replaces the believed state, and everything is compared with it.
-    fn believe(&mut self, fresh: Remote, local: &mut Local) {
-        for (key, theirs) in &fresh.services {
+    fn replace_remote(&mut self, fresh: RemoteState, local: &mut Local) {
+        for (key, remote_row) in &fresh.services {
             if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
-                local.adopt_tags(key, &theirs.tags);
+                local.adopt_tags(key, &remote_row.tags);
             }
         }
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
         self.dirty.extend(keys.chain(of_checks).chain([Key::from("")]).map(Unit::Service));
-        self.dirty.extend([Unit::Node, Unit::Place]);
+        self.dirty.extend([Unit::Node, Unit::Coordinate]);
         self.remote = Some(fresh);
     }
 }

@@ -17,7 +17,7 @@ impl Sync {
     /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
     #[doc(hidden)]
     pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
-        let ticket = self.ticket();
+        let ticket = self.next_ticket();
         let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
         self.queued.insert(ticket, push);
         ticket
@@ -56,19 +56,19 @@ impl Sync {
     ) {
         let Some(push) = self.pushes.remove(&ticket) else { return };
         if push.outdated {
-            self.schedule_full(now);
+            self.schedule_full_sync(now);
         }
         match result {
             Ok(()) => {
                 if push.unit == Unit::Node {
                     // The coordinate can only be written once the node exists.
-                    self.dirty.insert(Unit::Place);
+                    self.dirty.insert(Unit::Coordinate);
                 }
                 let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
                 self.dirty.insert(push.unit);
-                effects.extend(synced(&push.command).map(SyncEffect::Info));
-                self.believe_pushed(push.command);
+                effects.extend(log_line(&push.command).map(SyncEffect::Info));
+                self.record_push(push.command);
             }
             // The client gets the refusal of its drain, and nothing is to be retried.
             Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
@@ -77,18 +77,18 @@ impl Sync {
                 effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
             }
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// A push was applied, so the catalog has its content.
-    fn believe_pushed(&mut self, command: Command) {
+    fn record_push(&mut self, command: Command) {
         // Coordinates are no part of the fingerprint.
         if !matches!(command, Command::Coordinate(_)) {
-            self.known = None;
+            self.fingerprint = None;
         }
         if let Command::Register(register) = &command {
             for check in &register.checks {
-                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
+                self.delayed_outputs.remove(&(check.service_id.folded(), check.id.folded()));
             }
         }
         if self.fetch.is_some() {
@@ -141,7 +141,7 @@ impl Sync {
 }
 
 /// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.
-fn synced(command: &Command) -> Option<String> {
+fn log_line(command: &Command) -> Option<String> {
     match command {
         Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
             (Some(service), _) => format!("Synced service: service={}", service.id),

@@ -12,19 +12,19 @@ use std::sync::Arc;
 
 /// The rows of one node.
 #[derive(Debug, Default)]
-pub(super) struct Remote {
+pub(super) struct RemoteState {
     pub(super) node: Option<Arc<Node>>,
     pub(super) services: BTreeMap<Key, Arc<Service>>,
     /// By service and id; checks of the node are under the empty key.
     pub(super) checks: BTreeMap<(Key, Key), Arc<Check>>,
     /// The service of each check.
     owners: BTreeMap<Key, Key>,
-    pub(super) place: Option<Coordinate>,
+    pub(super) coordinate: Option<Coordinate>,
     /// Whether the catalog takes services with named ports.
-    takes_ports: bool,
+    supports_ports: bool,
 }
 
-impl Remote {
+impl RemoteState {
     pub(super) fn read(store: &Store, node: &str) -> Self {
         Self {
             node: store.node(node).cloned(),
@@ -34,18 +34,18 @@ impl Remote {
                 .map(|row| ((row.service_id.folded(), row.id.folded()), Arc::clone(row)))
                 .collect(),
             owners: store.checks_of(node).map(|row| (row.id.folded(), row.service_id.folded())).collect(),
-            place: store.coordinate(node).map(|row| row.coordinate),
-            takes_ports: store.feature_level() >= 2,
+            coordinate: store.coordinate(node).map(|row| row.coordinate),
+            supports_ports: store.feature_level() >= 2,
         }
     }
 
-    pub(super) fn takes_whole(&self, service: &Service) -> bool {
-        self.takes_ports || service.extension.ports.is_empty()
+    pub(super) fn supports(&self, service: &Service) -> bool {
+        self.supports_ports || service.extension.ports.is_empty()
     }
 
     /// A service as the catalog takes it. Without its named ports, the rest of it and its health are known all the same.
-    pub(super) fn taken(&self, service: &Arc<Service>) -> Arc<Service> {
-        if self.takes_whole(service) {
+    pub(super) fn supported_subset(&self, service: &Arc<Service>) -> Arc<Service> {
+        if self.supports(service) {
             return Arc::clone(service);
         }
         let extension = Extension { ports: Vec::new(), ..service.extension.clone() };
@@ -63,8 +63,10 @@ impl Remote {
     }
 
     /// Whether the catalog has this node, and not another one of the same name.
-    pub(super) fn has_node(&self, ours: &Node) -> bool {
-        self.node.as_ref().is_some_and(|theirs| ours.id.zip(theirs.id).is_none_or(|(ours, theirs)| ours == theirs))
+    pub(super) fn has_node(&self, local_row: &Node) -> bool {
+        self.node.as_ref().is_some_and(|remote_row| {
+            local_row.id.zip(remote_row.id).is_none_or(|(local_row, remote_row)| local_row == remote_row)
+        })
     }
 
     /// Mirrors a write that the catalog has applied.
@@ -90,7 +92,7 @@ impl Remote {
                 checks.iter().for_each(|check| self.remove_check(check));
             }
             Command::Deregister(Deregister::Check(_, id)) => self.remove_check(&id.folded()),
-            Command::Coordinate(placed) => self.place = Some(placed.coordinate),
+            Command::Coordinate(update) => self.coordinate = Some(update.coordinate),
             // Anti-entropy writes nothing else.
             _ => {}
         }
@@ -112,16 +114,16 @@ impl Remote {
 }
 
 /// Whether the catalog's row of the node equals ours. A node without an id here keeps the one in the catalog.
-pub(super) fn same_node(ours: &Node, theirs: &Node) -> bool {
-    let Node { id, name, address, tagged_addresses, meta, create_index: _, modify_index: _ } = ours;
-    (id.is_none() || *id == theirs.id)
-        && folded(name) == folded(&theirs.name)
-        && *address == theirs.address
-        && *tagged_addresses == theirs.tagged_addresses
-        && *meta == theirs.meta
+pub(super) fn same_node(local_row: &Node, remote_row: &Node) -> bool {
+    let Node { id, name, address, tagged_addresses, meta, create_index: _, modify_index: _ } = local_row;
+    (id.is_none() || *id == remote_row.id)
+        && folded(name) == folded(&remote_row.name)
+        && *address == remote_row.address
+        && *tagged_addresses == remote_row.tagged_addresses
+        && *meta == remote_row.meta
 }
 
-pub(super) fn same_service(ours: &Service, theirs: &Service) -> bool {
+pub(super) fn same_service(local_row: &Service, remote_row: &Service) -> bool {
     let Service {
         node: _,
         id: _,
@@ -140,24 +142,24 @@ pub(super) fn same_service(ours: &Service, theirs: &Service) -> bool {
         extension,
         create_index: _,
         modify_index: _,
-    } = ours;
-    *name == theirs.name
-        && *kind == theirs.kind
-        && *tags == theirs.tags
-        && *address == theirs.address
-        && *port == theirs.port
-        && *socket_path == theirs.socket_path
-        && *tagged_addresses == theirs.tagged_addresses
-        && *meta == theirs.meta
-        && *weights == theirs.weights
-        && *enable_tag_override == theirs.enable_tag_override
-        && *proxy == theirs.proxy
-        && *connect == theirs.connect
-        && *extension == theirs.extension
+    } = local_row;
+    *name == remote_row.name
+        && *kind == remote_row.kind
+        && *tags == remote_row.tags
+        && *address == remote_row.address
+        && *port == remote_row.port
+        && *socket_path == remote_row.socket_path
+        && *tagged_addresses == remote_row.tagged_addresses
+        && *meta == remote_row.meta
+        && *weights == remote_row.weights
+        && *enable_tag_override == remote_row.enable_tag_override
+        && *proxy == remote_row.proxy
+        && *connect == remote_row.connect
+        && *extension == remote_row.extension
 }
 
 /// Compares everything but the output, which is compared separately because it may wait.
-pub(super) fn same_check_but_output(ours: &Check, theirs: &Check) -> bool {
+pub(super) fn same_check_but_output(local_row: &Check, remote_row: &Check) -> bool {
     let Check {
         node: _,
         id: _,
@@ -175,39 +177,39 @@ pub(super) fn same_check_but_output(ours: &Check, theirs: &Check) -> bool {
         definition,
         create_index: _,
         modify_index: _,
-    } = ours;
-    *name == theirs.name
-        && *status == theirs.status
-        && *notes == theirs.notes
-        && same_id(service_id, &theirs.service_id)
-        && *kind == theirs.kind
-        && *interval == theirs.interval
-        && *timeout == theirs.timeout
-        && *exposed_port == theirs.exposed_port
-        && *definition == theirs.definition
+    } = local_row;
+    *name == remote_row.name
+        && *status == remote_row.status
+        && *notes == remote_row.notes
+        && same_id(service_id, &remote_row.service_id)
+        && *kind == remote_row.kind
+        && *interval == remote_row.interval
+        && *timeout == remote_row.timeout
+        && *exposed_port == remote_row.exposed_port
+        && *definition == remote_row.definition
 }
 
-fn same_id(ours: &ServiceId, theirs: &ServiceId) -> bool {
-    folded(ours) == folded(theirs)
+fn same_id(local_row: &ServiceId, remote_row: &ServiceId) -> bool {
+    folded(local_row) == folded(remote_row)
 }
 
 /// Whether the catalog's coordinate of this node is misleading: it is off by more than a quarter of the distance to the
 /// origin, which is about the distance to the others, and by more than half a millisecond, which may be noise; or its
 /// error is more than twice ours. A coordinate that is itself uncertain, as after a start, never replaces a more
 /// certain one.
-pub(super) fn is_misplaced(ours: &Coordinate, theirs: Option<&Coordinate>) -> bool {
-    let Some(theirs) = theirs else { return true };
-    if ours.error() > SURE && theirs.error() <= SURE {
+pub(super) fn is_coordinate_outdated(local_row: &Coordinate, remote_row: Option<&Coordinate>) -> bool {
+    let Some(remote_row) = remote_row else { return true };
+    if local_row.error() > CONFIDENT_ERROR_MAX && remote_row.error() <= CONFIDENT_ERROR_MAX {
         return false;
     }
-    let origin = ours.vector().iter().map(|number| number * number).sum::<f64>().sqrt() + ours.height();
-    let heights = ours.height() + theirs.height();
-    let apart = ours.raw_distance(theirs) - heights + (ours.height() - theirs.height()).abs();
-    let adjusted = (ours.adjustment() - theirs.adjustment()).abs();
-    apart + adjusted > (origin / 4.0).max(NOISE) || ours.error() < theirs.error() / 2.0
+    let origin = local_row.vector().iter().map(|number| number * number).sum::<f64>().sqrt() + local_row.height();
+    let heights = local_row.height() + remote_row.height();
+    let apart = local_row.raw_distance(remote_row) - heights + (local_row.height() - remote_row.height()).abs();
+    let adjusted = (local_row.adjustment() - remote_row.adjustment()).abs();
+    apart + adjusted > (origin / 4.0).max(NOISE_SECONDS) || local_row.error() < remote_row.error() / 2.0
 }
 
 /// Maximum error of a coordinate that counts as certain.
-const SURE: f64 = 0.5;
+const CONFIDENT_ERROR_MAX: f64 = 0.5;
 /// Differences up to this many seconds may be noise.
-const NOISE: f64 = 0.0005;
+const NOISE_SECONDS: f64 = 0.0005;

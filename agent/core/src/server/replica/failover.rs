@@ -36,7 +36,7 @@ impl Replica {
         let is_ready = |voter: &EngineId| {
             status.leader != Some(*voter)
                 && status.progress.get(voter) == Some(&status.last)
-                && self.pulse.heard_within(*voter, SILENT_AFTER, now)
+                && self.server_health.heard_within(*voter, SILENT_AFTER, now)
         };
         let successors: Vec<_> = status.members.voters.iter().map(|voter| voter.engine).filter(is_ready).collect();
         if !keeps_quorum(successors.len(), status.members.voters.len()) {

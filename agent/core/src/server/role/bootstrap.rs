@@ -1,6 +1,6 @@
 //! How a server without a cluster gets one: it bootstraps with other servers, or waits until a leader adds it.
 
-use super::{FOUNDED, PROMISED, Reason, Role};
+use super::{BootstrapWait, CLUSTER_BATCH, PROMISE_BATCH, Role};
 use crate::effect::{Effect, Job};
 use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
@@ -13,9 +13,9 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// How often to look for candidates while there is no cluster.
-const BOOTSTRAP_POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Log the reason for waiting only after it has lasted this long.
-const REASON_LASTS: Duration = Duration::from_secs(1);
+const LOG_DELAY: Duration = Duration::from_secs(1);
 
 impl Role {
     pub(super) fn candidate(&self, member: &Member) -> Option<Candidate> {
@@ -38,7 +38,7 @@ impl Role {
             return;
         }
         let outputs = self.bootstrap.receive(message);
-        self.carry_out(outputs, now, effects);
+        self.handle_bootstrap_outputs(outputs, now, effects);
     }
 
     /// Tries to bootstrap a cluster, and logs the reason if that has to wait.
@@ -46,7 +46,7 @@ impl Role {
         if self.replica.is_some() || now < self.next_poll {
             return;
         }
-        self.next_poll = now + BOOTSTRAP_POLL;
+        self.next_poll = now + POLL_INTERVAL;
         if self.recovering.is_some() {
             return;
         }
@@ -54,22 +54,22 @@ impl Role {
         let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
         let waiting = self.bootstrap_obstacle().or_else(|| {
             let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
-            self.carry_out(outputs, now, effects);
+            self.handle_bootstrap_outputs(outputs, now, effects);
             self.bootstrap.waiting()
         });
-        match (waiting, &mut self.waiting) {
-            (Some(reason), Some(told)) if reason == told.reason => {
+        match (waiting, &mut self.bootstrap_wait) {
+            (Some(reason), Some(is_logged)) if reason == is_logged.reason => {
                 // Most reasons are gone with the next message: log only those that last.
-                if !told.told && now.since(told.since) >= REASON_LASTS {
-                    told.told = true;
+                if !is_logged.is_logged && now.since(is_logged.since) >= LOG_DELAY {
+                    is_logged.is_logged = true;
                     tracing::info!("no cluster yet: {reason}");
                 }
             }
-            (reason, waiting) => *waiting = reason.map(|reason| Reason { reason, since: now, told: false }),
+            (reason, waiting) => *waiting = reason.map(|reason| BootstrapWait { reason, since: now, is_logged: false }),
         }
     }
 
-    pub(super) fn carry_out(&mut self, outputs: Vec<Output>, now: Instant, effects: &mut Vec<Effect>) {
+    pub(super) fn handle_bootstrap_outputs(&mut self, outputs: Vec<Output>, now: Instant, effects: &mut Vec<Effect>) {
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
@@ -80,28 +80,34 @@ impl Role {
                 }
                 Output::Persist(promise) => {
                     let writes = vec![Write::Promise(Some(promise))];
-                    effects.push(Effect::Store(Job { batch: PROMISED, writes, sync: true, state: None }));
+                    effects.push(Effect::Store(Job { batch: PROMISE_BATCH, writes, sync: true, state: None }));
                 }
                 Output::Start { .. } if self.replica.is_some() => {}
-                Output::Start { cluster, members } => self.found(cluster, Some(&members), now, effects),
+                Output::Start { cluster, members } => self.enter_cluster(cluster, Some(&members), now, effects),
             }
         }
     }
 
     /// Begins to take part in a cluster: as one of its first members, or, without members, as one that waits to be added.
-    pub(super) fn found(&mut self, cluster: Uuid, members: Option<&Members>, now: Instant, effects: &mut Vec<Effect>) {
+    pub(super) fn enter_cluster(
+        &mut self,
+        cluster: Uuid,
+        members: Option<&Members>,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) {
         let snapshot = members.map(|members| Algorithm::of(cluster).bootstrap(members));
         let mut writes = vec![Write::Cluster(cluster), Write::Promise(None)];
         writes.extend(snapshot.clone().map(Write::Install));
         effects.push(Effect::Cluster(cluster));
         // Writes are stored in order: nothing of the engine's can be durable before this is.
-        effects.push(Effect::Store(Job { batch: FOUNDED, writes, sync: true, state: None }));
-        let held = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
-        match self.config.replica(cluster, &held, Store::default(), &mut self.rng, now) {
+        effects.push(Effect::Store(Job { batch: CLUSTER_BATCH, writes, sync: true, state: None }));
+        let recovered_log = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
+        match self.config.replica(cluster, &recovered_log, Store::default(), &mut self.rng, now) {
             Ok(replica) => {
                 self.cluster = Some(cluster);
                 self.replica = Some(replica);
-                self.tell_replica();
+                self.update_peers();
                 tracing::info!(%cluster, consensus = %Algorithm::of(cluster), "now part of the cluster");
             }
             Err(error) => tracing::error!("the consensus engine does not start: {error}"),

@@ -1,6 +1,6 @@
 //! Connects the [`Verifier`](crate::server::verifier::Verifier) to the replica, the disk and the operator.
 
-use super::{INTEGRITY, Role};
+use super::{INTEGRITY_BATCH, Role};
 use crate::effect::{Effect, Job};
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::Diverging;
@@ -124,5 +124,5 @@ fn unreported_end(members: &[Member], server: EngineId) -> Option<LogEnd> {
 }
 
 fn persist(integrity: Integrity) -> Effect {
-    Effect::Store(Job { batch: INTEGRITY, writes: vec![Write::Integrity(integrity)], sync: true, state: None })
+    Effect::Store(Job { batch: INTEGRITY_BATCH, writes: vec![Write::Integrity(integrity)], sync: true, state: None })
 }

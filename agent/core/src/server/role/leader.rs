@@ -1,6 +1,6 @@
 //! The leader's periodic work: it makes the catalog match gossip, and the voters match the live servers.
 
-use super::{FULL_PASS, Role, SHORT_PASS};
+use super::{FULL_PASS_INTERVAL, Role, SHORT_PASS_INTERVAL};
 use crate::effect::Effect;
 use crate::server::replica::Diverging;
 use crate::server::tags::ServerTags;
@@ -13,43 +13,43 @@ use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// Pause between two slices of one pass.
-const SLICE_PAUSE: Duration = Duration::from_millis(1);
+const SLICE_DELAY: Duration = Duration::from_millis(1);
 /// How far the time of day in the log may be off, in ms.
-const CLOCK_OFF_MAX_MS: u64 = 10_000;
+const CLOCK_SKEW_MAX_MS: u64 = 10_000;
 /// Maximum number of writes in one pass; the next pass continues.
-const WRITES_A_PASS: usize = 256;
+const PASS_WRITES_MAX: usize = 256;
 
 impl Role {
     /// One pass of the leader's work.
-    pub(super) fn lead(&mut self, now: Instant) {
+    pub(super) fn run_leader_pass(&mut self, now: Instant) {
         let Some(replica) = &self.replica else { return };
-        if replica.status().applied < self.under_way {
+        if replica.status().applied < self.last_proposed {
             self.next_pass = now + crate::server::replica::TICK;
             return;
         }
-        let commands = self.wishes(now);
+        let commands = self.pass_commands(now);
         let finished = self.reconciler.is_finished();
         let Some(replica) = &mut self.replica else { return };
-        let mut soon = commands.len() > WRITES_A_PASS;
-        for command in commands.into_iter().take(WRITES_A_PASS) {
+        let mut has_more_work = commands.len() > PASS_WRITES_MAX;
+        for command in commands.into_iter().take(PASS_WRITES_MAX) {
             match replica.propose(command, now) {
-                Ok((index, _)) => self.under_way = index,
+                Ok((index, _)) => self.last_proposed = index,
                 Err(_) => {
-                    soon = true;
+                    has_more_work = true;
                     break;
                 }
             }
         }
-        if soon {
+        if has_more_work {
             self.reconciler.look_again();
         } else if !finished {
-            self.next_pass = now + SLICE_PAUSE;
+            self.next_pass = now + SLICE_DELAY;
             return;
         }
         let leaves = |member: &Member| {
             member.status == MemberStatus::Alive && ServerTags::of(member).is_some_and(|tags| tags.leaving)
         };
-        soon |= !finished
+        has_more_work |= !finished
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
             || self.members.iter().any(leaves);
@@ -63,39 +63,44 @@ impl Role {
             let voters = status.members.voters.iter().map(|voter| voter.engine);
             // Below this level, a voter that is down holds the level back so that its release can still start.
             let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
-            self.electorate.set_exempt(voters.filter(|engine| holds_level || replica.hears(*engine, now)).collect());
-            let wish = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
-            soon |= self.electorate.has_failed_voter();
-            if let Some(wish) = wish {
-                soon = true;
-                match replica.change(&wish) {
+            self.electorate
+                .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
+            let target = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
+            has_more_work |= self.electorate.has_failed_voter();
+            if let Some(target) = target {
+                has_more_work = true;
+                match replica.change(&target) {
                     Ok(()) => {
-                        tracing::info!(voters = wish.voters.len(), learners = wish.learners.len(), "changes servers")
+                        tracing::info!(
+                            voters = target.voters.len(),
+                            learners = target.learners.len(),
+                            "changes servers"
+                        )
                     }
                     Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
                 }
             }
         }
-        let next = now + if soon { SHORT_PASS } else { FULL_PASS };
-        self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS)));
+        let next = now + if has_more_work { SHORT_PASS_INTERVAL } else { FULL_PASS_INTERVAL };
+        self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS_INTERVAL)));
     }
 
     /// What the leader writes in this pass, the most urgent first.
-    fn wishes(&mut self, now: Instant) -> Vec<Command> {
+    fn pass_commands(&mut self, now: Instant) -> Vec<Command> {
         self.watch_upgrade(now);
         let Some(replica) = &self.replica else { return Vec::new() };
         let store = replica.store();
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
         self.reconciler.unix_ms = unix_ms;
-        let clock = || replica.log_time(now).and_then(|log_ms| clock_wish(store, log_ms, unix_ms));
+        let clock = || replica.log_time(now).and_then(|log_ms| clock_command(store, log_ms, unix_ms));
         // Changes of status are dated by the clock, so it comes before them.
         let mut commands: Vec<Command> =
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
-            let level = self.level_wish(now);
+            let level = self.next_feature_level(now);
             commands.extend(level.map(Command::FeatureLevel));
-            commands.extend(autopilot_wish(store, &self.config.autopilot));
+            commands.extend(autopilot_command(store, &self.config.autopilot));
             if level.is_some_and(|level| level >= 2) {
                 commands.extend(clock());
             }
@@ -104,13 +109,13 @@ impl Role {
     }
 
     /// Tells all servers how each of them is.
-    pub(super) fn report(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    pub(super) fn report_server_states(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
-        let wishes = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
-        if wishes.is_empty() {
+        let commands = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
+        if commands.is_empty() {
             return Ok(());
         }
-        for command in wishes {
+        for command in commands {
             let leads = matches!(command, Command::Server { state: ServerState::Leads, .. });
             if replica.propose(command, now).is_err() && leads {
                 self.reports.lost();
@@ -121,14 +126,14 @@ impl Role {
 }
 
 /// The configured autopilot settings, unless some are stored already. Defaults need no entry.
-fn autopilot_wish(store: &Store, configured: &Autopilot) -> Option<Command> {
+fn autopilot_command(store: &Store, configured: &Autopilot) -> Option<Command> {
     let unset = store.autopilot().create_index == Index(0);
     let command = || Command::Autopilot { settings: Box::new(configured.clone()), cas: Some(Index(0)) };
     (unset && *configured != Autopilot::default()).then(command)
 }
 
 /// The time of day, if what the log says of it is far off: log time stands still between leaders.
-fn clock_wish(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
+fn clock_command(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     let zero_ms = unix_ms.saturating_sub(log_ms);
-    (store.clock().abs_diff(zero_ms) > CLOCK_OFF_MAX_MS).then_some(Command::Clock(zero_ms))
+    (store.clock().abs_diff(zero_ms) > CLOCK_SKEW_MAX_MS).then_some(Command::Clock(zero_ms))
 }

@@ -12,26 +12,26 @@ impl Role {
     /// leadership now.
     pub fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
         self.leaving = true;
-        let heir = self.heir(now);
+        let successor = self.successor(now);
         let Some(replica) = &mut self.replica else { return false };
         let status = replica.status();
-        let needed = status.members.is_voter(self.engine) && heir.is_some();
-        if let Some(heir) = heir.filter(|_| needed && offer && status.leading) {
+        let needed = status.members.is_voter(self.engine) && successor.is_some();
+        if let Some(successor) = successor.filter(|_| needed && offer && status.leading) {
             // Refused while a change runs; it is offered again.
-            let _ = replica.transfer(heir, now, effects);
+            let _ = replica.transfer(successor, now, effects);
         }
         needed
     }
 
     /// The other living voter whose log reaches furthest, as far as the leader knows. Gossip takes seconds to notice
     /// a failure, so those that respond come first.
-    pub(super) fn heir(&self, now: Instant) -> Option<EngineId> {
+    pub(super) fn successor(&self, now: Instant) -> Option<EngineId> {
         let replica = self.replica.as_ref()?;
         let status = replica.status();
         let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
         let living = others.filter(|voter| alive(&self.members, voter) && !self.is_leaving(voter));
         living
-            .max_by_key(|voter| (replica.hears(voter.engine, now), status.progress.get(&voter.engine)))
+            .max_by_key(|voter| (replica.is_responsive(voter.engine, now), status.progress.get(&voter.engine)))
             .map(|voter| voter.engine)
     }
 

@@ -19,7 +19,7 @@ impl Role {
             Some(claims) => claims.filter(members, self.config.me, self.cluster, now),
             None => members.to_vec(),
         };
-        self.name_strangers(&members);
+        self.warn_of_foreign_servers(&members);
         if let Some(replica) = &self.replica {
             self.reconciler.note_reaped(&self.members, &members, replica.store());
         }
@@ -27,7 +27,7 @@ impl Role {
         self.reconciler.look_again();
         self.next_pass = now;
         self.next_poll = now;
-        self.tell_replica();
+        self.update_peers();
         self.watch_upgrade(now);
     }
 
@@ -70,7 +70,7 @@ impl Role {
         unconfirmed.any(|member| replica.status().members.all().any(|peer| peer.node == member.id))
     }
 
-    pub(super) fn tell_replica(&mut self) {
+    pub(super) fn update_peers(&mut self) {
         let datacenter = &self.config.datacenter;
         let peers = self
             .members

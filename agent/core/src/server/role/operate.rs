@@ -18,11 +18,11 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// How often leadership is offered again to a voter that has not taken it.
-const OFFER_AGAIN: Duration = Duration::from_secs(1);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 /// An order under way.
-pub(super) struct Order {
+pub(super) struct Operation {
     ticket: Ticket,
-    want: Want,
+    goal: Goal,
     deadline: Instant,
     next_try: Instant,
     /// The engine accepted it: it may still happen if this server no longer leads.
@@ -30,7 +30,7 @@ pub(super) struct Order {
 }
 
 #[derive(Clone, Copy)]
-enum Want {
+enum Goal {
     /// To this voter, or to the one whose log reaches furthest.
     Transfer(Option<EngineId>),
     /// All log stores that the configuration has of this node.
@@ -48,15 +48,15 @@ impl Role {
             return effects.push(super::no_leader(ticket));
         };
         let voters = &replica.status().members.voters;
-        let heir = to.map(|to| voters.iter().find(|voter| voter.node == to && voter.engine != self.engine));
-        let refused = match heir {
+        let successor = to.map(|to| voters.iter().find(|voter| voter.node == to && voter.engine != self.engine));
+        let refused = match successor {
             Some(None) => to.map(CannotOperate::NotAVoter),
-            Some(Some(heir)) if !alive(&self.members, heir) => Some(CannotOperate::NoHeir),
+            Some(Some(successor)) if !alive(&self.members, successor) => Some(CannotOperate::NoHeir),
             Some(Some(_)) => None,
-            None => self.heir(now).is_none().then_some(CannotOperate::NoHeir),
+            None => self.successor(now).is_none().then_some(CannotOperate::NoHeir),
         };
-        let want = Want::Transfer(heir.flatten().map(|heir| heir.engine));
-        self.order(ticket, want, refused, now, effects);
+        let goal = Goal::Transfer(successor.flatten().map(|successor| successor.engine));
+        self.begin_operation(ticket, goal, refused, now, effects);
     }
 
     /// Removes a server from the configuration.
@@ -74,7 +74,7 @@ impl Role {
         } else {
             None
         };
-        self.order(ticket, Want::Remove(node), refused, now, effects);
+        self.begin_operation(ticket, Goal::Remove(node), refused, now, effects);
     }
 
     pub(crate) fn upgrade(&mut self, ticket: Ticket, order: UpgradeOrder, now: Instant, effects: &mut Vec<Effect>) {
@@ -86,14 +86,20 @@ impl Role {
             UpgradeOrder::Hold if !replica.serves() => effects.push(super::no_leader(ticket)),
             UpgradeOrder::Hold => {
                 self.begin_hold();
-                self.order(ticket, Want::Hold, None, now, effects);
+                self.begin_operation(ticket, Goal::Hold, None, now, effects);
             }
             UpgradeOrder::Finish if !replica.settled() => effects.push(super::no_leader(ticket)),
             UpgradeOrder::Finish => {
                 let level = FEATURE_LEVEL;
                 let behind = self.server_levels().into_iter().find(|server| server.level < Some(level));
                 let refused = behind.map(|server| CannotOperate::NotUpgraded { server: server.name, level });
-                self.order(ticket, Want::Finish, refused.filter(|_| self.feature_level() < level), now, effects);
+                self.begin_operation(
+                    ticket,
+                    Goal::Finish,
+                    refused.filter(|_| self.feature_level() < level),
+                    now,
+                    effects,
+                );
             }
         }
     }
@@ -102,81 +108,88 @@ impl Role {
         Answer::Upgrade(Box::new(self.upgrade_status(now)))
     }
 
-    fn order(
+    fn begin_operation(
         &mut self,
         ticket: Ticket,
-        want: Want,
+        goal: Goal,
         refused: Option<CannotOperate>,
         now: Instant,
         effects: &mut Vec<Effect>,
     ) {
-        let full = (self.orders.len() >= ORDERS_MAX).then_some(CannotOperate::TooMany);
+        let full = (self.operations.len() >= ORDERS_MAX).then_some(CannotOperate::TooMany);
         if let Some(why) = refused.or(full) {
             return effects.push(Effect::Answer { ticket, answer: Answer::CannotOperate(why) });
         }
-        self.orders.push(Order { ticket, want, deadline: now + TIMEOUT, next_try: now, proposed: false });
+        self.operations.push(Operation { ticket, goal, deadline: now + TIMEOUT, next_try: now, proposed: false });
     }
 
-    /// Continues every order, and answers those that are done.
-    pub(super) fn carry_out_orders(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        for mut order in std::mem::take(&mut self.orders) {
-            match self.carry_out_order(&mut order, now, effects) {
-                Some(answer) => effects.push(Effect::Answer { ticket: order.ticket, answer }),
-                None => self.orders.push(order),
+    /// Continues every operation, and answers those that are done.
+    pub(super) fn advance_operations(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        for mut operation in std::mem::take(&mut self.operations) {
+            match self.advance_operation(&mut operation, now, effects) {
+                Some(answer) => effects.push(Effect::Answer { ticket: operation.ticket, answer }),
+                None => self.operations.push(operation),
             }
         }
     }
 
-    fn carry_out_order(&mut self, order: &mut Order, now: Instant, effects: &mut Vec<Effect>) -> Option<Answer> {
+    fn advance_operation(
+        &mut self,
+        operation: &mut Operation,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Answer> {
         let status = self.replica.as_ref()?.status().clone();
-        match order.want {
-            Want::Transfer(_) if !status.leading => return Some(Answer::Transferred),
-            Want::Remove(node)
+        match operation.goal {
+            Goal::Transfer(_) if !status.leading => return Some(Answer::Transferred),
+            Goal::Remove(node)
                 if status.leading && !status.changing && status.members.all().all(|member| member.node != node) =>
             {
                 return Some(Answer::Done);
             }
             // The call is repeated at the new leader, unless the server may have been removed already.
-            Want::Remove(_) if !status.leading && order.proposed => return Some(Answer::Unknown),
-            Want::Remove(_) if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
-            Want::Hold if self.is_hold_shared() => return Some(self.upgrade_answer(now)),
-            Want::Hold if now >= order.deadline => return Some(Answer::CannotOperate(CannotOperate::HoldUnconfirmed)),
-            Want::Finish if self.feature_level() >= FEATURE_LEVEL => return Some(self.upgrade_answer(now)),
-            Want::Finish if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
-            _ if now >= order.deadline => return Some(Answer::CannotOperate(CannotOperate::Late)),
+            Goal::Remove(_) if !status.leading && operation.proposed => return Some(Answer::Unknown),
+            Goal::Remove(_) if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
+            Goal::Hold if self.is_hold_shared() => return Some(self.upgrade_answer(now)),
+            Goal::Hold if now >= operation.deadline => {
+                return Some(Answer::CannotOperate(CannotOperate::HoldUnconfirmed));
+            }
+            Goal::Finish if self.feature_level() >= FEATURE_LEVEL => return Some(self.upgrade_answer(now)),
+            Goal::Finish if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
+            _ if now >= operation.deadline => return Some(Answer::CannotOperate(CannotOperate::Late)),
             _ => {}
         }
-        if now >= order.next_try {
-            self.try_order(order, now, effects);
+        if now >= operation.next_try {
+            self.attempt_operation(operation, now, effects);
         }
         None
     }
 
-    fn try_order(&mut self, order: &mut Order, now: Instant, effects: &mut Vec<Effect>) {
-        let offered = match order.want {
-            Want::Transfer(Some(heir)) => Some(heir),
-            Want::Remove(node) if node != self.config.me => None,
-            Want::Hold | Want::Finish => None,
-            Want::Transfer(None) | Want::Remove(_) => self.heir(now),
+    fn attempt_operation(&mut self, operation: &mut Operation, now: Instant, effects: &mut Vec<Effect>) {
+        let offered = match operation.goal {
+            Goal::Transfer(Some(successor)) => Some(successor),
+            Goal::Remove(node) if node != self.config.me => None,
+            Goal::Hold | Goal::Finish => None,
+            Goal::Transfer(None) | Goal::Remove(_) => self.successor(now),
         };
         let Some(replica) = &mut self.replica else { return };
-        if let Some(heir) = offered {
-            order.next_try = now + OFFER_AGAIN;
+        if let Some(successor) = offered {
+            operation.next_try = now + TRANSFER_INTERVAL;
             // Refused while another change runs; it is offered again.
-            let _ = replica.transfer(heir, now, effects);
-        } else if let Want::Remove(node) = order.want {
-            let mut wish = replica.status().members.clone();
-            wish.voters.retain(|voter| voter.node != node);
-            wish.learners.retain(|learner| learner.node != node);
-            match replica.change(&wish) {
-                Ok(()) => (order.proposed, order.next_try) = (true, order.deadline),
+            let _ = replica.transfer(successor, now, effects);
+        } else if let Goal::Remove(node) = operation.goal {
+            let mut target = replica.status().members.clone();
+            target.voters.retain(|voter| voter.node != node);
+            target.learners.retain(|learner| learner.node != node);
+            match replica.change(&target) {
+                Ok(()) => (operation.proposed, operation.next_try) = (true, operation.deadline),
                 Err(Refused::Unchanged | Refused::ChangePending | Refused::Busy) => {}
                 Err(refused) => tracing::debug!("a server is not removed now: {refused}"),
             }
-        } else if matches!(order.want, Want::Finish)
+        } else if matches!(operation.goal, Goal::Finish)
             && replica.propose(Command::FeatureLevel(FEATURE_LEVEL), now).is_ok()
         {
-            order.next_try = order.deadline;
+            operation.next_try = operation.deadline;
         }
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! It never starts by itself: an operator confirms exactly the situation that was shown.
 
-use super::{RECOVERED, Recovered, Role, no_leader};
+use super::{RECOVERY_BATCH, Recovered, Role, no_leader};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::order::{CannotRecover, Prospect};
 use crate::server::lineage;
@@ -24,13 +24,13 @@ use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// How long a server must have been without a leader before it reports that, or can count as given up.
-const LEADERLESS: Duration = Duration::from_secs(10);
+const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// A recovery on its way to the disk.
-pub(super) struct Recovering {
+pub(super) struct PendingRecovery {
     ticket: Ticket,
     prospect: Prospect,
-    held: Recovered,
+    recovered_log: Recovered,
     store: Store,
 }
 
@@ -45,7 +45,7 @@ impl Role {
     /// A cluster that still has its leader goes on all the same: then the recovery was the mistake.
     pub fn given_up(&self, now: Instant) -> Option<String> {
         let ours = self.cluster?;
-        if self.followed.is_some_and(|followed| now.since(followed) < LEADERLESS) {
+        if self.last_led_at.is_some_and(|last_led_at| now.since(last_led_at) < LEADERLESS_AFTER) {
             return None;
         }
         let later = self.members.iter().find(|member| {
@@ -82,7 +82,7 @@ impl Role {
         if !status.members.is_voter(self.engine) {
             return Err(CannotRecover::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
         }
-        let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.lives(voter));
+        let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.is_voter_alive(voter));
         // An unconfirmed log waits for all voters, and conflicting logs do not vote for each other.
         let able = living.iter().filter(|voter| lost.is_empty() || !self.is_unconfirmed(voter.engine));
         let (conflicting, alike): (Vec<&Voter>, Vec<_>) =
@@ -154,7 +154,7 @@ impl Role {
             Write::Install(snapshot.clone()),
             Write::Vote { record: vote.clone(), guard: true },
         ];
-        effects.push(Effect::Store(Job { batch: RECOVERED, writes, sync: true, state: Some(store.clone()) }));
+        effects.push(Effect::Store(Job { batch: RECOVERY_BATCH, writes, sync: true, state: Some(store.clone()) }));
         // There is no replica until that is on the disk: reports of the old engine's last batches come before, and are
         // ignored.
         if let Some(mut old) = self.replica.take() {
@@ -162,7 +162,7 @@ impl Role {
         }
         self.cluster = Some(cluster);
         self.verifier = Verifier::new(self.engine, self.rng.number());
-        let held = Recovered {
+        let recovered_log = Recovered {
             engine: self.engine,
             cluster: Some(cluster),
             snapshot: Some(snapshot),
@@ -173,21 +173,21 @@ impl Role {
             "recovers the cluster as its only voter, as asked: gives up {}; goes on as cluster {cluster}",
             prospect.given_up.join(", ")
         );
-        self.recovering = Some(Recovering { ticket, prospect, held, store });
+        self.recovering = Some(PendingRecovery { ticket, prospect, recovered_log, store });
         Ok(())
     }
 
     /// The recovered state is on the disk: this server leads from here.
     pub(super) fn recovered(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let Some(Recovering { ticket, prospect, held, store }) = self.recovering.take() else { return };
+        let Some(PendingRecovery { ticket, prospect, recovered_log, store }) = self.recovering.take() else { return };
         let Some(cluster) = self.cluster else { return };
-        match self.config.replica(cluster, &held, store, &mut self.rng, now) {
+        match self.config.replica(cluster, &recovered_log, store, &mut self.rng, now) {
             Ok(replica) => {
                 self.replica = Some(replica);
                 self.was_settled = false;
                 self.bootstrap.joined(cluster);
                 effects.push(Effect::Cluster(cluster));
-                self.tell_replica();
+                self.update_peers();
                 effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Ok(prospect)) });
             }
             Err(error) => {
@@ -200,22 +200,22 @@ impl Role {
     }
 
     /// Logs when there is no leader for longer than elections take, and when there is one again.
-    pub(super) fn mind_leader(&mut self, now: Instant) {
+    pub(super) fn watch_leader(&mut self, now: Instant) {
         let Some(status) = self.replica.as_ref().map(Replica::status) else { return };
         if status.leader.is_some() {
-            self.followed = Some(now);
+            self.last_led_at = Some(now);
             if let Some((since, true)) = self.leaderless.take() {
                 tracing::info!("there is a leader again, after {:.0?}", now.since(since));
             }
             return;
         }
-        let (since, told) = self.leaderless.get_or_insert((now, false));
-        if *told || now.since(*since) < LEADERLESS {
+        let (since, is_logged) = self.leaderless.get_or_insert((now, false));
+        if *is_logged || now.since(*since) < LEADERLESS_AFTER {
             return;
         }
-        *told = true;
+        *is_logged = true;
         let voters = &status.members.voters;
-        let living = voters.iter().filter(|voter| self.lives(voter)).count();
+        let living = voters.iter().filter(|voter| self.is_voter_alive(voter)).count();
         if keeps_quorum(living, voters.len()) {
             tracing::warn!(
                 "there is no leader, though {living} of {} voters are alive; their logs say why",

@@ -8,11 +8,11 @@ use lictor_base::time::Instant;
 use lictor_catalog::{Command, PreparedCommand, SessionCommand};
 
 /// Maximum number of sessions ended in one turn; the next turn continues.
-const ENDED_AT_ONCE: usize = 256;
+const EXPIRIES_MAX: usize = 256;
 
 impl Role {
     /// Draws the ids that a command needs before it is proposed, so that all servers apply the same ones.
-    pub(super) fn resolve(&mut self, command: &mut Command) {
+    pub(super) fn generate_ids(&mut self, command: &mut Command) {
         match command {
             Command::Session(SessionCommand::Create(session)) => session.id = self.rng.uuid(),
             Command::Prepared(PreparedCommand::Create(query)) => query.id = self.rng.uuid(),
@@ -24,10 +24,10 @@ impl Role {
     /// never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
-        let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.expiring) else {
+        let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.last_expiry) else {
             return Ok(());
         };
-        let sessions = replica.store().expiries(now_ms).take(ENDED_AT_ONCE).map(Command::Session);
+        let sessions = replica.store().expiries(now_ms).take(EXPIRIES_MAX).map(Command::Session);
         let due: Vec<_> = sessions.chain(replica.store().retention_expiry(now_ms).map(Command::Health)).collect();
         if due.is_empty() {
             return Ok(());
@@ -35,7 +35,7 @@ impl Role {
         for command in due {
             // A session whose end is refused now is found again.
             let Ok((index, _)) = replica.propose(command, now) else { break };
-            self.expiring = index;
+            self.last_expiry = index;
         }
         replica.finish(now, effects)
     }

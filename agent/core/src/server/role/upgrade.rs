@@ -143,7 +143,7 @@ impl Role {
     }
 
     /// The level that the leader raises the cluster to now. Call [`Self::watch_upgrade`] first.
-    pub(super) fn level_wish(&self, now: Instant) -> Option<u32> {
+    pub(super) fn next_feature_level(&self, now: Instant) -> Option<u32> {
         if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
             return Some(level);
         }

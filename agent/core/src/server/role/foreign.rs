@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 impl Role {
     /// To be called with the new list of members, before it replaces the old one.
-    pub(super) fn name_strangers(&self, members: &[Member]) {
+    pub(super) fn warn_of_foreign_servers(&self, members: &[Member]) {
         let Some(ours) = self.cluster else { return };
         for member in members {
-            let Some(why) = strangeness(member, ours) else { continue };
-            let before = self.members.iter().find(|old| old.id == member.id).and_then(|old| strangeness(old, ours));
+            let Some(why) = incompatibility(member, ours) else { continue };
+            let before = self.members.iter().find(|old| old.id == member.id).and_then(|old| incompatibility(old, ours));
             if before.as_ref() != Some(&why) {
                 tracing::warn!("server {} at {} {why}", member.name, member.address);
             }
@@ -21,7 +21,7 @@ impl Role {
 }
 
 /// Why a member that is a server cannot belong to this cluster.
-fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
+fn incompatibility(member: &Member, ours: Uuid) -> Option<String> {
     let tags = ServerTags::of(member).filter(|_| member.is_live())?;
     let Some(theirs) = tags.cluster else {
         return tags.algorithm.fits(ours).err().map(|mismatch| format!("is refused: {mismatch}"));

@@ -21,7 +21,7 @@ pub(super) enum Origin {
     File,
 }
 
-pub(super) enum Admitted {
+pub(super) enum ChangePlan {
     /// The change is already in effect.
     Nothing,
     /// The change takes effect once these records are written; it may need none.
@@ -29,11 +29,11 @@ pub(super) enum Admitted {
 }
 
 impl Local {
-    pub(super) fn admit(&self, now: Instant, change: &Change) -> Result<Admitted, Refused> {
+    pub(super) fn validate(&self, now: Instant, change: &Change) -> Result<ChangePlan, Refused> {
         match change {
-            Change::RegisterService { spec, replace_checks } => self.admit_service(spec, *replace_checks, false),
-            Change::RegisterSidecar { spec, replace_checks } => self.admit_service(spec, *replace_checks, true),
-            Change::RegisterCheck(spec) => self.admit_check(spec),
+            Change::RegisterService { spec, replace_checks } => self.validate_service(spec, *replace_checks, false),
+            Change::RegisterSidecar { spec, replace_checks } => self.validate_service(spec, *replace_checks, true),
+            Change::RegisterCheck(spec) => self.validate_check(spec),
             Change::DeregisterService(id) => {
                 let key = id.folded();
                 if !self.service_expected(&key) {
@@ -42,25 +42,25 @@ impl Local {
                 let mut writes = Vec::new();
                 for key in self.sidecar_of(&key).into_iter().chain([key]) {
                     writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
-                    self.checks_expected_of(&key).iter().for_each(|check| writes.extend(removal(check)));
+                    self.checks_expected_of(&key).iter().for_each(|check| writes.extend(check_removal(check)));
                 }
-                Ok(Admitted::Writes(writes))
+                Ok(ChangePlan::Writes(writes))
             }
             Change::DeregisterCheck(id) => match self.check_expected(&id.folded()) {
-                true => Ok(Admitted::Writes(removal(id).into())),
+                true => Ok(ChangePlan::Writes(check_removal(id).into())),
                 false => Err(Refused::UnknownCheck(id.to_string())),
             },
-            Change::NodeMaintenance(reason) => self.admit_maintenance(&ServiceId::default(), reason.as_deref()),
+            Change::NodeMaintenance(reason) => self.validate_maintenance(&ServiceId::default(), reason.as_deref()),
             Change::ServiceMaintenance(id, _) if id.is_empty() => Err(Refused::UnknownService(String::new())),
-            Change::ServiceMaintenance(id, reason) => self.admit_maintenance(id, reason.as_deref()),
-            Change::Drain(drain) => self.admit_drain(now, drain),
-            Change::EndDrain(id) => self.admit_end_of_drain(id),
-            Change::UpdateCheck { .. } | Change::InheritExposedChecks { .. } => Ok(Admitted::Writes(Vec::new())),
+            Change::ServiceMaintenance(id, reason) => self.validate_maintenance(id, reason.as_deref()),
+            Change::Drain(drain) => self.validate_drain(now, drain),
+            Change::EndDrain(id) => self.validate_end_of_drain(id),
+            Change::UpdateCheck { .. } | Change::InheritExposedChecks { .. } => Ok(ChangePlan::Writes(Vec::new())),
         }
     }
 
     /// Whether this agent may run a check.
-    pub(super) fn runnable(&self, spec: &CheckSpec, origin: Origin) -> Result<(), Refused> {
+    pub(super) fn ensure_runnable(&self, spec: &CheckSpec, origin: Origin) -> Result<(), Refused> {
         let allowed = self.options.scripts || (origin == Origin::File && self.options.local_scripts);
         if spec.kind.is_script() && !allowed {
             return Err(match origin {
@@ -71,46 +71,54 @@ impl Local {
         Ok(())
     }
 
-    fn admit_service(&self, spec: &ServiceSpec, replace_checks: bool, is_sidecar: bool) -> Result<Admitted, Refused> {
-        spec.checks.iter().try_for_each(|check| self.runnable(check, Origin::Api))?;
+    fn validate_service(
+        &self,
+        spec: &ServiceSpec,
+        replace_checks: bool,
+        is_sidecar: bool,
+    ) -> Result<ChangePlan, Refused> {
+        spec.checks.iter().try_for_each(|check| self.ensure_runnable(check, Origin::Api))?;
         let key = spec.service.id.folded();
         let fresh: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
         let dropped: Vec<Key> = match replace_checks {
             true => self.checks_expected_of(&key).into_iter().filter(|check| !fresh.contains(check)).collect(),
             false => Vec::new(),
         };
-        if self.staged.is_empty() && dropped.is_empty() && self.holds_service(spec, is_sidecar) {
+        if self.staged.is_empty() && dropped.is_empty() && self.has_same_service(spec, is_sidecar) {
             // Registering an unchanged service again needs no disk, but still takes effect: TTLs start anew.
-            return Ok(Admitted::Writes(Vec::new()));
+            return Ok(ChangePlan::Writes(Vec::new()));
         }
         let mut writes = vec![records::registration(spec.service.clone(), spec.token.clone(), is_sidecar)];
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));
         }
-        dropped.iter().filter(|check| !self.is_maintenance(check)).for_each(|check| writes.extend(removal(check)));
-        Ok(Admitted::Writes(writes))
+        dropped
+            .iter()
+            .filter(|check| !self.is_maintenance(check))
+            .for_each(|check| writes.extend(check_removal(check)));
+        Ok(ChangePlan::Writes(writes))
     }
 
-    fn admit_check(&self, spec: &CheckSpec) -> Result<Admitted, Refused> {
-        self.runnable(spec, Origin::Api)?;
+    fn validate_check(&self, spec: &CheckSpec) -> Result<ChangePlan, Refused> {
+        self.ensure_runnable(spec, Origin::Api)?;
         if !spec.service_id.is_empty() && !self.service_expected(&spec.service_id.folded()) {
             return Err(Refused::NoSuchServiceForCheck(spec.service_id.to_string()));
         }
-        if self.staged.is_empty() && self.holds_check(spec, Placement::Standalone) {
-            return Ok(Admitted::Writes(Vec::new()));
+        if self.staged.is_empty() && self.has_same_check(spec, Placement::Standalone) {
+            return Ok(ChangePlan::Writes(Vec::new()));
         }
-        Ok(Admitted::Writes(vec![records::check(spec, Placement::Standalone)]))
+        Ok(ChangePlan::Writes(vec![records::check(spec, Placement::Standalone)]))
     }
 
     /// Whether exactly this service with exactly these checks is registered.
-    fn holds_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
+    fn has_same_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
         self.services.get(&spec.service.id.folded()).is_some_and(|owned| {
             let given = Service { node: owned.row.node.clone(), ..spec.service.clone() };
             *owned.row == given && owned.token == spec.token && owned.is_sidecar == is_sidecar
-        }) && spec.checks.iter().all(|check| self.holds_check(check, Placement::Embedded))
+        }) && spec.checks.iter().all(|check| self.has_same_check(check, Placement::Embedded))
     }
 
-    fn holds_check(&self, spec: &CheckSpec, placement: Placement) -> bool {
+    fn has_same_check(&self, spec: &CheckSpec, placement: Placement) -> bool {
         let owned = self.checks.get(&spec.id.folded());
         owned.is_some_and(|owned| owned.spec.as_deref() == Some(spec) && Placement::of(&owned.row) == placement)
     }
@@ -188,6 +196,6 @@ pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> imp
 }
 
 /// Removes a check and its stored status.
-pub(super) fn removal(check: &str) -> [Write; 2] {
+pub(super) fn check_removal(check: &str) -> [Write; 2] {
     [RecordKind::Check, RecordKind::CheckState].map(|kind| Write::Remove(RecordKey::new(kind, check)))
 }

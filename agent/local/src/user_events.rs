@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum number of events kept; the oldest are dropped.
-const KEPT: usize = 256;
+const EVENTS_MAX: usize = 256;
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -39,9 +39,9 @@ impl Heard {
             );
             return false;
         }
-        match is_meant(&event.announcement, node, services) {
+        match matches_filters(&event.announcement, node, services) {
             Ok(true) => {
-                let surplus = (self.recent.len() + 1).saturating_sub(KEPT);
+                let surplus = (self.recent.len() + 1).saturating_sub(EVENTS_MAX);
                 self.recent = self.recent.iter().skip(surplus).cloned().chain([event]).collect();
                 true
             }
@@ -54,7 +54,7 @@ impl Heard {
     }
 }
 
-fn is_meant(
+fn matches_filters(
     announcement: &Announcement,
     node: &str,
     services: &BTreeMap<ServiceId, Arc<Service>>,
@@ -114,14 +114,14 @@ mod tests {
 
     #[test]
     fn the_oldest_give_way_and_later_versions_are_left_out() {
-        let mut heard = Heard::default();
+        let mut user_events = Heard::default();
         let services = BTreeMap::new();
         for number in 0..300 {
-            assert!(heard.hear(event(number, [""; 3]), "n", &services));
+            assert!(user_events.hear(event(number, [""; 3]), "n", &services));
         }
-        let ids: Vec<u128> = heard.recent().iter().map(|event| event.id.as_u128()).collect();
+        let ids: Vec<u128> = user_events.recent().iter().map(|event| event.id.as_u128()).collect();
         assert_eq!(ids, (44..300).collect::<Vec<u128>>());
         let later = Arc::new(UserEvent { version: EVENT_VERSION + 1, ..UserEvent::clone(&event(1, [""; 3])) });
-        assert!(!heard.hear(later, "n", &services));
+        assert!(!user_events.hear(later, "n", &services));
     }
 }

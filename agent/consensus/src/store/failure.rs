@@ -43,7 +43,7 @@ impl Witness {
         lock(&self.0).clone()
     }
 
-    pub(super) fn saw<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
+    pub(super) fn record<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result {
             let mut first = lock(&self.0);
             first.get_or_insert_with(|| Failure { call, kind: error.kind(), text: error.to_string() });
@@ -52,46 +52,50 @@ impl Witness {
     }
 
     /// For work that can wait: a lack of space or of file descriptors is `None`, and no failure.
-    pub(super) fn saw_unless_exhausted<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<Option<T>> {
+    pub(super) fn record_unless_exhausted<T>(
+        &self,
+        call: &'static str,
+        result: io::Result<T>,
+    ) -> io::Result<Option<T>> {
         match result {
             Err(error) if is_full(error.kind()) || os::is_too_many_open_files(&error) => Ok(None),
-            result => self.saw(call, result).map(Some),
+            result => self.record(call, result).map(Some),
         }
     }
 }
 
 /// A backend whose failures are remembered.
 #[derive(Debug)]
-pub(super) struct Watched<B> {
+pub(super) struct RecordingBackend<B> {
     inner: B,
     witness: Witness,
 }
 
-impl<B: StorageBackend> Watched<B> {
+impl<B: StorageBackend> RecordingBackend<B> {
     pub(super) const fn new(inner: B, witness: Witness) -> Self {
         Self { inner, witness }
     }
 }
 
-impl<B: StorageBackend> StorageBackend for Watched<B> {
+impl<B: StorageBackend> StorageBackend for RecordingBackend<B> {
     fn len(&self) -> io::Result<u64> {
-        self.witness.saw("length", self.inner.len())
+        self.witness.record("length", self.inner.len())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.witness.saw("read", self.inner.read(offset, out))
+        self.witness.record("read", self.inner.read(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.witness.saw("grow", self.inner.set_len(len))
+        self.witness.record("grow", self.inner.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.witness.saw("sync", self.inner.sync_data())
+        self.witness.record("sync", self.inner.sync_data())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.witness.saw("write", self.inner.write(offset, data))
+        self.witness.record("write", self.inner.write(offset, data))
     }
 
     fn close(&self) -> io::Result<()> {
