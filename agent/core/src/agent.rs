@@ -323,7 +323,9 @@ impl Agent {
         let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(may_transfer, now, effects));
         if !waits || now + GOSSIP_LEAVE_TIME >= leaving.deadline {
             self.gossip.leave(now);
-            self.wan.iter_mut().for_each(|wan| wan.leave(now));
+            if let Some(wan) = &mut self.wan {
+                wan.leave(now);
+            }
         }
     }
 
@@ -351,7 +353,9 @@ impl Agent {
                 self.update_tags(now);
                 self.drain_gossip(now, effects);
             }
-            self.exit_reason = self.exit_reason.take().or_else(|| given_up.map(Ending::Fatal));
+            if self.exit_reason.is_none() {
+                self.exit_reason = given_up.map(Ending::Fatal);
+            }
             let served = std::mem::replace(&mut self.serves, serves);
             if serves && !served {
                 self.owned.server_known(now);
@@ -429,7 +433,9 @@ impl Agent {
                     effects.push(Effect::Answer { ticket, answer });
                 }
                 Output::Rekeyed(keys) => {
-                    self.wan.iter_mut().for_each(|wan| wan.set_keys(&keys));
+                    if let Some(wan) = &mut self.wan {
+                        wan.set_keys(&keys);
+                    }
                     effects.push(Effect::KeepKeys(keys));
                 }
                 Output::Gone => self.finish_leave(effects),
@@ -475,7 +481,9 @@ impl Agent {
         );
         if self.role.as_ref().is_none_or(Role::trusts_gossip) {
             // Restarted by a supervisor, it would replace the original at that one's next restart, with an outdated log.
-            effects.extend(self.role.as_ref().is_some_and(Role::is_returning).then_some(Effect::MarkDuplicate(holder)));
+            if self.role.as_ref().is_some_and(Role::is_returning) {
+                effects.push(Effect::MarkDuplicate(holder));
+            }
             self.exit_reason = Some(Ending::Fatal(problem));
         } else if self.duplicate.replace(holder) != Some(holder) {
             tracing::error!("{problem}; if you do not know that agent, replace the gossip key");
@@ -509,7 +517,8 @@ impl Agent {
         self.local_changed |= self.user_events.hear(event, &self.facts.node_name, &services);
     }
 
-    fn keyring_report(&self, KeysTold { id, name, keys }: KeysTold) -> Holder {
+    fn keyring_report(&self, response: KeysTold) -> Holder {
+        let KeysTold { id, name, keys } = response;
         let member = self.members.iter().find(|member| member.id == id);
         let is_server = member.is_some_and(Member::is_server);
         Holder { name, is_server, keys: keys.map_err(|why| why.to_string()) }

@@ -26,10 +26,11 @@ impl ConditionMonitor {
     /// Returns the conditions if they have changed.
     pub(crate) fn update(&mut self, now: Instant, found: Vec<Condition>) -> Option<Vec<Condition>> {
         self.next = now + INTERVAL;
-        (found != self.found).then(|| {
-            self.found.clone_from(&found);
-            found
-        })
+        if found == self.found {
+            return None;
+        }
+        self.found.clone_from(&found);
+        Some(found)
     }
 }
 

@@ -37,6 +37,13 @@ const LOG_TARGET: &str = "lictor_agent::local";
 
 type View = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
 
+/// A request whose change is being written to disk.
+struct UnpersistedRequest {
+    ticket: Ticket,
+    service: Key,
+    received: Instant,
+}
+
 /// A change that is made, but not yet in the catalog. Its request is answered once servers have it, so that the client
 /// finds what it registered (Consul's `syncChanges`).
 struct PendingResponse {
@@ -58,7 +65,7 @@ pub struct Owned {
     sync: Sync,
     rng: Rng,
     /// Requests whose change is not persisted yet, with its service.
-    unpersisted: BTreeMap<lictor_local::Ticket, (Ticket, Key, Instant)>,
+    unpersisted: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
     /// Requests whose change is not in the catalog yet, the oldest first.
     unsynced: Vec<PendingResponse>,
     /// Drains by the ticket of their push, the oldest first.
@@ -118,7 +125,9 @@ impl Owned {
             servers: ServerReachability::Unknown(now + SYNC_TIMEOUT),
             is_sync_stopped: false,
         };
-        ports.into_iter().for_each(|ports| owned.local.set_ports(ports, &records));
+        if let Some(ports) = ports {
+            owned.local.set_ports(ports, &records);
+        }
         owned.define(now, services, checks);
         owned.local.restore(now, records, &mut owned.local_effects);
         owned
@@ -144,8 +153,8 @@ impl Owned {
     pub fn deadline(&self) -> Option<Instant> {
         let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
         let response = self.unsynced.first().map(|pending| pending.expires);
-        let pending_drains = self.pending_drains.values().next().map(|drain| drain.expires);
-        self.local.deadline().into_iter().chain(sync).chain(response).chain(pending_drains).min()
+        let drain = self.pending_drains.values().next().map(|drain| drain.expires);
+        [self.local.deadline(), sync, response, drain].into_iter().flatten().min()
     }
 
     /// The services and checks as readers see them.
@@ -201,23 +210,27 @@ impl Owned {
         let service = self.local.service_of(&change);
         match self.local.apply(now, change, &mut self.local_effects) {
             Ok(Acceptance::Done) => self.respond_after_sync(now, ticket, service),
-            Ok(Acceptance::Waiting(persisting)) => drop(self.unpersisted.insert(persisting, (ticket, service, now))),
+            Ok(Acceptance::Waiting(persisting)) => {
+                self.unpersisted.insert(persisting, UnpersistedRequest { ticket, service, received: now });
+            }
             Err(refused) => self.answers.push((ticket, Err(refused))),
         }
     }
 
     pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
-        match (self.unpersisted.remove(&persisted), result) {
-            (Some((ticket, service, since)), Ok(())) => {
-                self.sync.changed_since(&service, since);
-                self.respond_after_sync(now, ticket, service);
+        // The agent's own changes, such as the removal of a critical service, have no request.
+        let Some(request) = self.unpersisted.remove(&persisted) else { return };
+        match result {
+            Ok(()) => {
+                self.sync.changed_since(&request.service, request.received);
+                self.respond_after_sync(now, request.ticket, request.service);
             }
-            (Some((ticket, ..)), refused) => self.answers.push((ticket, refused)),
-            (None, _) => {}
+            Err(refused) => self.answers.push((request.ticket, Err(refused))),
         }
     }
 
+    /// Delays the response to a successful request until the catalog has the changes of `service`, if it may get them soon.
     fn respond_after_sync(&mut self, now: Instant, ticket: Ticket, service: Key) {
         let expires = match self.servers {
             ServerReachability::Unknown(expires) => expires,
@@ -256,9 +269,10 @@ impl Owned {
 
     /// Runs a check now. The request is answered when the run has ended.
     pub fn run_check(&mut self, now: Instant, ticket: Ticket, id: &CheckId) {
-        let scheduled = match self.awaited_runs.len() {
-            PENDING_MAX.. => Err(Refused::Busy(PENDING_MAX)),
-            _ => self.local.run_now(now, id, &mut self.local_effects),
+        let scheduled = if self.awaited_runs.len() >= PENDING_MAX {
+            Err(Refused::Busy(PENDING_MAX))
+        } else {
+            self.local.run_now(now, id, &mut self.local_effects)
         };
         match scheduled {
             Ok(check) => self.awaited_runs.push((ticket, check)),
@@ -268,9 +282,9 @@ impl Owned {
 
     /// Answers requests for checks that are no longer run.
     fn fail_removed_checks(&mut self) {
-        let gone = |(_, check): &mut (Ticket, Key)| !self.local.is_periodic(check);
-        let refused = |(ticket, check): (Ticket, Key)| (ticket, Err(Refused::UnknownCheck(check.to_string())));
-        self.answers.extend(self.awaited_runs.extract_if(.., gone).map(refused));
+        for (ticket, check) in self.awaited_runs.extract_if(.., |(_, check)| !self.local.is_periodic(check)) {
+            self.answers.push((ticket, Err(Refused::UnknownCheck(check.to_string()))));
+        }
     }
 
     /// Sets the time of day.

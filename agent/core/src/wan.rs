@@ -162,7 +162,9 @@ impl WanPool {
     fn datacenters(&self) -> String {
         let mut are_live = BTreeMap::<&str, bool>::new();
         for server in self.view.remote_servers(&self.facts.config.datacenter) {
-            server.tags.get("dc").into_iter().for_each(|name| *are_live.entry(name).or_default() |= server.is_live());
+            if let Some(name) = server.tags.get("dc") {
+                *are_live.entry(name).or_default() |= server.is_live();
+            }
         }
         let mut names = Vec::from_iter(are_live.keys().copied());
         names.sort_by_key(|name| are_live[name]);

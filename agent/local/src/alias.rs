@@ -50,7 +50,8 @@ impl Local {
     /// The status of what an alias follows, and why, in Consul's words.
     fn alias_status(&self, check: &Key) -> Option<(Status, String)> {
         let spec = self.checks.get(check)?.spec.as_ref()?;
-        let (Kind::Alias { service, .. }, target) = (&spec.kind, target_of(spec)?) else { return None };
+        let Kind::Alias { service, .. } = &spec.kind else { return None };
+        let target = target_of(spec)?;
         if !self.services.contains_key(&target) {
             return Some((Status::Critical, format!("Service {service} could not be found on node ")));
         }

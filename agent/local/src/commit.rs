@@ -111,7 +111,9 @@ impl Local {
         self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file, is_sidecar: false });
         // Another token may be allowed to write what was denied.
         if !same || self.credential_of(&key) != old_credential {
-            ids.iter().flatten().for_each(|id| self.touch_service(id));
+            for id in ids.iter().flatten() {
+                self.touch_service(id);
+            }
             self.relabel_checks(&key);
         }
         let fresh: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
@@ -122,7 +124,9 @@ impl Local {
                 .filter(|check| !fresh.contains(check) && !self.is_maintenance(check))
                 .cloned()
                 .collect();
-            dropped.iter().for_each(|check| self.remove_check(check, effects));
+            for check in &dropped {
+                self.remove_check(check, effects);
+            }
         }
         for check in checks {
             self.put_check(now, Arc::new(check), Placement::Embedded, origin, effects);
@@ -223,7 +227,9 @@ impl Local {
 
     pub(super) fn remove_service(&mut self, key: &Key, effects: &mut Vec<Effect>) {
         let checks: Vec<Key> = self.checks_of(key).cloned().collect();
-        checks.iter().for_each(|check| self.remove_check(check, effects));
+        for check in &checks {
+            self.remove_check(check, effects);
+        }
         if let Some(old) = self.services.remove(key) {
             self.exposure.define(key, None);
             self.touch_service(&old.row.id);

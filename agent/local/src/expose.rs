@@ -85,7 +85,9 @@ impl Local {
         if listeners != self.exposure.listeners {
             let proxies = listeners.keys().chain(self.exposure.listeners.keys());
             let ids: Vec<_> = proxies.filter_map(|key| Some(self.services.get(key)?.row.id.clone())).collect();
-            ids.iter().for_each(|id| self.republish_service(id));
+            for id in &ids {
+                self.republish_service(id);
+            }
             self.exposure.listeners = listeners;
         }
         self.store_ports(effects);

@@ -51,7 +51,9 @@ impl Local {
             }
             let sidecar = is_sidecar(&spec.service).then(|| spec.service.id.folded());
             self.put_service(now, spec, false, Origin::File, effects);
-            sidecar.iter().for_each(|key| self.mark_sidecar(key));
+            if let Some(key) = sidecar {
+                self.mark_sidecar(&key);
+            }
         }
         for spec in checks {
             if let Err(why) = self.ensure_runnable(&spec, Origin::File) {
@@ -90,7 +92,9 @@ impl Local {
             .filter(|(key, owned)| gone(owned.from_file, key, checks))
             .map(|(key, _)| Arc::clone(key))
             .collect();
-        undefined.iter().for_each(|key| self.remove_check(key, effects));
+        for key in &undefined {
+            self.remove_check(key, effects);
+        }
     }
 
     /// Removes the record of a registration that a file has replaced.
@@ -197,7 +201,7 @@ impl Local {
     fn restore_state(&mut self, now: Instant, state: State, writes: &mut Vec<Write>) {
         let key = Key::from(lictor_catalog::model::folded(&state.id).as_ref());
         let now_ms = self.unix_ms(now);
-        let boot = self.options.boot == state.boot;
+        let is_same_boot = self.options.boot == state.boot;
         let Some((check, spec)) =
             self.checks.get_mut(&key).and_then(|check| check.spec.clone().map(|spec| (check, spec)))
         else {
@@ -209,7 +213,7 @@ impl Local {
             (Kind::Ttl(ttl), Some(expires)) => Some(Duration::from_millis(expires.saturating_sub(now_ms)))
                 .filter(|remaining| !remaining.is_zero() && remaining <= ttl),
             (Kind::Ttl(_), None) => None,
-            _ => boot.then_some(Duration::ZERO),
+            _ => is_same_boot.then_some(Duration::ZERO),
         };
         let Some(remaining) = remaining else {
             writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));

@@ -19,8 +19,8 @@ const LISTENING: &str = "Connect Sidecar Listening";
 impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
     pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
-        let connect = Object::of(definition)?.object("Connect")?;
-        let Some(given) = connect.map(|connect| connect.object("SidecarService")).transpose()?.flatten() else {
+        let Some(connect) = Object::of(definition)?.object("Connect")? else { return Ok(None) };
+        let Some(given) = connect.object("SidecarService")? else {
             return Ok(None);
         };
         if !given.string("ID")?.is_empty() {
@@ -89,11 +89,9 @@ impl ServiceSpec {
     }
 
     fn set_port(&mut self, port: u16) {
-        self.service
-            .tagged_addresses
-            .values_mut()
-            .filter(|tagged| tagged.port == 0)
-            .for_each(|tagged| tagged.port = port);
+        for tagged in self.service.tagged_addresses.values_mut().filter(|tagged| tagged.port == 0) {
+            tagged.port = port;
+        }
         let unassigned = listening_address(&self.service);
         self.service.port = port;
         for check in self.checks.iter_mut().filter(|check| check.name == LISTENING) {
@@ -165,7 +163,9 @@ impl Local {
     }
 
     pub(super) fn mark_sidecar(&mut self, key: &Key) {
-        self.services.get_mut(key).into_iter().for_each(|owned| owned.is_sidecar = true);
+        if let Some(owned) = self.services.get_mut(key) {
+            owned.is_sidecar = true;
+        }
     }
 
     /// The sidecar that goes with this service, once all pending writes are on disk.

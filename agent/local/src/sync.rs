@@ -121,6 +121,14 @@ struct Push {
     outdated: bool,
 }
 
+/// Why the catalog last refused a unit.
+#[derive(Debug)]
+struct LastRefusal {
+    message: String,
+    /// It has happened again since the catalog was last read.
+    has_recurred: bool,
+}
+
 /// The state of anti-entropy.
 #[derive(Debug)]
 pub struct Sync {
@@ -147,8 +155,7 @@ pub struct Sync {
     delayed_outputs: DelayedOutputs,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
-    /// The last refusal of each unit, and whether it has recurred since the catalog was last read.
-    refusals: BTreeMap<Unit, (String, bool)>,
+    refusals: BTreeMap<Unit, LastRefusal>,
     retries: Retries,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
@@ -227,7 +234,9 @@ impl Sync {
         self.fetch = None;
         self.blind_until = now;
         self.retries = Retries::default();
-        self.pushes.values_mut().for_each(|push| push.outdated = true);
+        for push in self.pushes.values_mut() {
+            push.outdated = true;
+        }
         self.schedule_full_sync(now);
     }
 
@@ -352,7 +361,7 @@ impl Sync {
         if self.fetch.is_none() && self.pushes.is_empty() {
             self.retries.end_attempt();
             self.failures.prune();
-            self.refusals.retain(|_, (_, recurred)| *recurred);
+            self.refusals.retain(|_, refusal| refusal.has_recurred);
         }
     }
 }

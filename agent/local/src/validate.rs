@@ -42,7 +42,9 @@ impl Local {
                 let mut writes = Vec::new();
                 for key in self.sidecar_of(&key).into_iter().chain([key]) {
                     writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
-                    self.checks_expected_of(&key).iter().for_each(|check| writes.extend(check_removal(check)));
+                    for check in self.checks_expected_of(&key) {
+                        writes.extend(check_removal(check));
+                    }
                 }
                 Ok(ChangePlan::Writes(writes))
             }

@@ -143,7 +143,9 @@ impl Instance {
                 let learnt = self.accepts() && header.decided == last;
                 let n_accepted = if learnt { n } else { ballot(&self.configuration, accepted) };
                 // A repeated promise would begin a new session, which the acceptor would take for a gap.
-                self.promised.insert(from).then_some(())?;
+                if !self.promised.insert(from) {
+                    return None;
+                }
                 PaxosMsg::Promise(Promise { n, n_accepted, decided_idx, accepted_idx: last as usize, log_sync })
             }
             // A late one would cut off entries that this server has accepted since.

@@ -29,12 +29,20 @@ pub(super) fn pieces(entries: impl IntoIterator<Item = Entry>, may_end: impl Fn(
     pieces
 }
 
+/// The entry before the first one in memory.
+#[derive(Debug, Default)]
+struct LogStart {
+    index: u64,
+    ballot: Ballot,
+    /// Of all entries up to it.
+    total_cost: u64,
+}
+
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     pub(super) vote: Vote,
-    /// The index, the ballot and the running total of the entry before the first one here.
-    start: (u64, Ballot, u64),
+    start: LogStart,
     /// Each with the total cost of all entries up to it.
     entries: VecDeque<(Entry, u64)>,
     /// The log store differs from this after this index.
@@ -43,15 +51,15 @@ pub(super) struct Log {
 
 impl Log {
     /// A log as the log store has it, whose entries follow one with this index and ballot.
-    pub(super) fn new(vote: Vote, (index, ballot): (u64, Ballot), entries: Vec<Entry>) -> Self {
-        let mut log = Self { vote, start: (index, ballot, 0), ..Self::default() };
+    pub(super) fn new(vote: Vote, index: u64, ballot: Ballot, entries: Vec<Entry>) -> Self {
+        let mut log = Self { vote, start: LogStart { index, ballot, total_cost: 0 }, ..Self::default() };
         log.append(entries);
         Self { changed_after: None, ..log }
     }
 
     /// The index after which entries are available.
     pub(super) const fn start(&self) -> u64 {
-        self.start.0
+        self.start.index
     }
 
     pub(super) fn last(&self) -> u64 {
@@ -67,7 +75,7 @@ impl Log {
     }
 
     pub(super) fn ballot(&self, index: u64) -> Option<Ballot> {
-        if index == self.start() { Some(self.start.1) } else { self.entry(index).map(|entry| entry.ballot) }
+        if index == self.start() { Some(self.start.ballot) } else { self.entry(index).map(|entry| entry.ballot) }
     }
 
     /// The available entries in `after + 1..=upto`, with their indexes.
@@ -77,7 +85,7 @@ impl Log {
     }
 
     fn total(&self, upto: u64) -> u64 {
-        self.at(upto.min(self.last())).map_or(self.start.2, |(_, total)| *total)
+        self.at(upto.min(self.last())).map_or(self.start.total_cost, |(_, total)| *total)
     }
 
     /// The cost of the available entries in `after + 1..=upto`.
@@ -141,7 +149,7 @@ impl Log {
     pub(super) fn free(&mut self, upto: u64) {
         for index in self.start() + 1..=upto.min(self.start() + FREED_AT_ONCE) {
             let Some((entry, total)) = self.entries.pop_front() else { return };
-            self.start = (index, entry.ballot, total);
+            self.start = LogStart { index, ballot: entry.ballot, total_cost: total };
         }
     }
 

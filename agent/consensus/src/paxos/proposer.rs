@@ -137,7 +137,8 @@ impl Paxos {
         if header.ballot <= self.log.vote.promised
             && let Some(follower) = self.proposer.as_mut().and_then(|proposer| proposer.followers.get_mut(&from))
         {
-            (follower.last_contact, follower.matched) = (self.now, follower.matched.max(header.decided));
+            follower.last_contact = self.now;
+            follower.matched = follower.matched.max(header.decided);
         }
     }
 
@@ -177,7 +178,9 @@ impl Paxos {
         match &mut self.instance {
             Some(instance) => {
                 let voters = proposer.followers.iter().filter(|(_, follower)| follower.accepted >= chosen);
-                voters.for_each(|(peer, _)| instance.count(&mut self.log, *peer, chosen));
+                for (peer, _) in voters {
+                    instance.count(&mut self.log, *peer, chosen);
+                }
             }
             None => self.log.vote.decided = chosen,
         }
@@ -261,7 +264,9 @@ impl Paxos {
         let Some(proposer) = &mut self.proposer else { return };
         if !durable {
             // No follower was asked yet.
-            proposer.followers.values_mut().for_each(|follower| follower.last_contact = now);
+            for follower in proposer.followers.values_mut() {
+                follower.last_contact = now;
+            }
         }
         let last_contact = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.last_contact));
         let ahead = |peer| proposer.followers.get(&peer).is_some_and(|follower| follower.accepted > own);

@@ -63,8 +63,8 @@ fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
     let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
     let covered = covered.map_while(|((stored, record), index)| Entry::decode(record).filter(|_| *stored == index));
     let mut entries: Vec<Entry> = covered.collect();
-    let first = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
-    let start = (snapshot.index - entries.len() as u64, first);
+    let start_ballot = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
+    let start_index = snapshot.index - entries.len() as u64;
     entries.reverse();
     for ((stored, record), index) in found.log.iter().zip(snapshot.index + 1..) {
         let entry = Entry::decode(record).ok_or(RecoverError::Record(*stored))?;
@@ -73,6 +73,6 @@ fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
         }
         entries.push(entry);
     }
-    let log = Log::new(vote, start, entries);
+    let log = Log::new(vote, start_index, start_ballot, entries);
     if vote.decided > log.last() { Err(RecoverError::Contradiction) } else { Ok(log) }
 }

@@ -65,7 +65,7 @@ impl Paxos {
 
     /// Replaces the log with a peer's state.
     pub(super) fn install(&mut self, handle: Handle) {
-        self.log = Log::new(self.log.vote, (handle.index, handle.ballot), Vec::new());
+        self.log = Log::new(self.log.vote, handle.index, handle.ballot, Vec::new());
         self.delivered = handle.index;
         // A turn has one state, and this one covers any other.
         self.turn.store = vec![Write::Install(handle.snapshot())];

@@ -15,7 +15,9 @@ impl LogStore {
     /// Writes a batch to a store of format 2.
     pub(super) fn write_segmented(&mut self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
         let Some(segments) = &mut self.segments else { return Ok(()) };
-        batch.iter().for_each(|write| segments.stage(write));
+        for write in batch {
+            segments.stage(write);
+        }
         if batch.iter().any(is_guarded) {
             return self.checkpoint(batch, states);
         }
@@ -67,7 +69,8 @@ impl LogStore {
     }
 
     fn roll(&mut self, last: u64) -> io::Result<bool> {
-        let (Some(file), Some(segments)) = (self.create(last + 1)?, &mut self.segments) else { return Ok(false) };
+        let Some(file) = self.create(last + 1)? else { return Ok(false) };
+        let Some(segments) = &mut self.segments else { return Ok(false) };
         // A segment gets no frame before the manifest names it.
         segments.flush()?;
         segments.continue_in(file);
@@ -113,7 +116,9 @@ impl Drop for LogStore {
         let changed = self.segments.as_ref().is_some_and(|segments| segments.changed || segments.reserved > 0);
         if changed && !self.has_failed && !std::thread::panicking() {
             // The manifest is exact now, and an earlier release would shorten the file.
-            self.segments.iter_mut().for_each(|segments| segments.reserved = 0);
+            if let Some(segments) = &mut self.segments {
+                segments.reserved = 0;
+            }
             // If it fails, the store is as after a kill.
             let _ = self.checkpoint(&[], &States::new());
         }

@@ -291,7 +291,7 @@ impl LogStore {
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index.0);
         self.engine = engine;
         let mut records = self.records(base)?;
-        let replayed = (*format == [SEGMENTED_FORMAT]).then(|| self.replay(&mut records)).transpose()?;
+        let replayed = if *format == [SEGMENTED_FORMAT] { Some(self.replay(&mut records)?) } else { None };
         let log = records.split_off(records.partition_point(|(index, _)| *index <= base));
         // They must follow the snapshot without a gap.
         if let Some(count) = log.iter().zip(1..).position(|((index, _), distance)| index - base != distance) {

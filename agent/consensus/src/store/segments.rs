@@ -80,7 +80,9 @@ impl Extents {
     /// The active segment holds this suffix.
     pub(super) fn add(&mut self, suffix: &Suffix) {
         self.replaced_from = self.replaced_from.min(suffix.from);
-        self.sealed.iter_mut().for_each(|extent| extent.end = extent.end.min(suffix.from));
+        for extent in &mut self.sealed {
+            extent.end = extent.end.min(suffix.from);
+        }
         self.active.end = suffix.end();
     }
 
@@ -188,7 +190,9 @@ impl Segments {
         let bytes = origin.seal(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
         self.witness.record("write", self.file.write(offset, &bytes))?;
         self.witness.record("sync", self.file.sync_data())?;
-        frame.suffixes.iter().for_each(|suffix| self.extents.add(suffix));
+        for suffix in &frame.suffixes {
+            self.extents.add(suffix);
+        }
         self.last_bytes = bytes.len() as u64;
         self.extents.active.length += self.last_bytes;
         self.allocated = self.allocated.max(self.extents.active.length);

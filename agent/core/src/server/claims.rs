@@ -25,8 +25,9 @@ const WARN_AFTER: u32 = 6;
 pub(super) struct Claims {
     confirmed: BTreeMap<Uuid, (ServerClaim, Member)>,
     pending: BTreeMap<Uuid, Pending>,
-    /// The end of the current interval, and the number of probes started in it.
-    budget: (Instant, usize),
+    interval_end: Instant,
+    /// Number of probes started in the current interval.
+    probes_started: usize,
 }
 
 #[derive(Debug)]
@@ -94,10 +95,11 @@ impl Claims {
 
     /// Starts the probes that are due, the longest waiting first.
     pub(super) fn probe(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        if now >= self.budget.0 {
-            self.budget = (now + INTERVAL, 0);
+        if now >= self.interval_end {
+            self.interval_end = now + INTERVAL;
+            self.probes_started = 0;
         }
-        while self.budget.1 < PROBES_MAX {
+        while self.probes_started < PROBES_MAX {
             let due = self.pending.values_mut().filter(|pending| pending.due <= now);
             let Some(pending) = due.min_by_key(|pending| pending.due) else { return };
             if pending.probes == WARN_AFTER {
@@ -110,7 +112,7 @@ impl Claims {
             }
             pending.probes = pending.probes.saturating_add(1);
             pending.due = now + INTERVAL.saturating_mul(2_u32.saturating_pow(pending.probes)).min(BACKOFF_MAX);
-            self.budget.1 += 1;
+            self.probes_started += 1;
             effects.push(Effect::ConfirmServer(pending.claim));
         }
     }

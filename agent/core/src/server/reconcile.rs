@@ -100,7 +100,9 @@ impl Reconciler {
     pub(super) fn note_reaped(&mut self, before: &[Member], members: &[Member], store: &Store) {
         let failed = before.iter().filter(|member| member.status == MemberStatus::Dead);
         self.reaped.extend(failed.map(|member| (member.id, member.clone())));
-        members.iter().for_each(|member| drop(self.reaped.remove(&member.id)));
+        for member in members {
+            self.reaped.remove(&member.id);
+        }
         let names = LazyCell::new(|| members.iter().map(|member| folded(&member.name)).collect::<BTreeSet<_>>());
         // Anyone with the gossip key can displace a failed member by taking its name.
         self.reaped.retain(|_, member| !names.contains(&folded(&member.name)));

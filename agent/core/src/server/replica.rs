@@ -220,7 +220,9 @@ impl Replica {
     pub fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
         self.server_health.hear(from, now);
         match (envelope.needs_state(), state) {
-            (Some(index), Some(state)) => drop(self.received_states.insert(index, state)),
+            (Some(index), Some(state)) => {
+                self.received_states.insert(index, state);
+            }
             // Installing it without its state would leave the catalog as it was, behind a log that says otherwise.
             (Some(index), None) => {
                 tracing::warn!("{from} sent the snapshot at index {index} without its state; it will be sent again");

@@ -144,8 +144,8 @@ pub struct Role {
     recovering: Option<recovery::PendingRecovery>,
     /// When there was last a leader, since this process started.
     last_led_at: Option<Instant>,
-    /// Since when there is no leader, and whether it was logged.
-    leaderless: Option<(Instant, bool)>,
+    /// Present while there is no leader.
+    leaderless: Option<recovery::LeaderlessPeriod>,
     /// This server wants to leave, and waits until it is no longer a voter.
     leaving: bool,
     rng: Rng,
@@ -171,8 +171,13 @@ impl Role {
         if let Some(cluster) = cluster {
             bootstrap.joined(cluster);
         }
-        cluster.map_or(Ok(()), |cluster| config.algorithm.fits(cluster))?;
-        let replica = cluster.map(|cluster| config.replica(cluster, found, store, &mut rng, now)).transpose()?;
+        let replica = match cluster {
+            Some(cluster) => {
+                config.algorithm.fits(cluster)?;
+                Some(config.replica(cluster, found, store, &mut rng, now)?)
+            }
+            None => None,
+        };
         let electorate = Electorate::new(config.me, config.reap_after);
         Ok(Self {
             config,

@@ -116,11 +116,14 @@ impl Kind {
             Self::Tcp(check) => Database::parse(&check.address)?.is_none(),
             other => matches!(other, Self::Http(_)),
         };
-        match () {
-            () if pattern.is_empty() => Ok(self),
-            () if !can_expect => Err(InvalidProtocol::Unexpected),
-            () => Pattern::new(&pattern).map(|_| Self::Expect { check: Box::new(self), pattern }),
+        if pattern.is_empty() {
+            return Ok(self);
         }
+        if !can_expect {
+            return Err(InvalidProtocol::Unexpected);
+        }
+        Pattern::new(&pattern)?;
+        Ok(Self::Expect { check: Box::new(self), pattern })
     }
 
     /// The word in `Type`.

@@ -70,13 +70,13 @@ pub struct Database {
 impl Database {
     /// `None` without a known scheme.
     pub fn parse(url: &str) -> Result<Option<Self>, InvalidProtocol> {
-        let (is_postgres, needs_tls) =
-            match url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase()).as_deref() {
-                Some("postgres" | "postgresql") => (true, false),
-                Some("redis") => (false, false),
-                Some("rediss") => (false, true),
-                _ => return Ok(None),
-            };
+        let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        let (is_postgres, needs_tls) = match scheme.as_deref() {
+            Some("postgres" | "postgresql") => (true, false),
+            Some("redis") => (false, false),
+            Some("rediss") => (false, true),
+            _ => return Ok(None),
+        };
         let uri = url
             .parse::<http::Uri>()
             .ok()

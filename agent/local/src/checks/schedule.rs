@@ -187,7 +187,8 @@ impl Checks {
     /// A TTL check was reported: its silence is counted from now.
     pub fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, runner)) = self.runners.get_key_value(key) else { return };
-        let (key, Kind::Ttl(ttl)) = (Arc::clone(key), &runner.spec.kind) else { return };
+        let Kind::Ttl(ttl) = &runner.spec.kind else { return };
+        let key = Arc::clone(key);
         let old = runner.phase;
         let new = now + *ttl;
         if let Phase::AwaitingUpdate(at) = old {

@@ -58,7 +58,7 @@ impl Sync {
                 for check in local.checks_of(key) {
                     let local_row = &local.checks[check];
                     let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-                    if self.is_check_due(now, (key, check), &local_row.row, remote_row, rng) {
+                    if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
                         changed_checks.push(local_row);
                     }
                 }
@@ -73,7 +73,8 @@ impl Sync {
     fn is_check_due(
         &mut self,
         now: Instant,
-        (service, check): (&Key, &Key),
+        service: &Key,
+        check: &Key,
         local_row: &Check,
         remote_row: Option<&Arc<Check>>,
         rng: &mut Rng,

@@ -40,14 +40,18 @@ impl Sync {
                         self.fingerprint = store.fingerprint().filter(|_| overlapping.is_empty());
                         self.blind_until = now + BLIND_REWRITE_INTERVAL;
                         let mut remote = RemoteState::read(&store, &local.node().name);
-                        overlapping.into_iter().for_each(|command| remote.apply(command));
+                        for command in overlapping {
+                            remote.apply(command);
+                        }
                         remote
                     }
                     Fetched::Unchanged => self.remote.take().unwrap_or_default(),
                 };
                 self.replace_remote(remote, local);
                 self.denied.clear();
-                self.refusals.values_mut().for_each(|(_, recurred)| *recurred = false);
+                for refusal in self.refusals.values_mut() {
+                    refusal.has_recurred = false;
+                }
                 self.failures.rotate();
                 let every = FULL_SYNC_INTERVAL * scale(self.members);
                 self.schedule_full_sync(now + every + rng.span(every));

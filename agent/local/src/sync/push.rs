@@ -1,6 +1,6 @@
 //! Writes to the catalog: those that clients submit, and the results of all.
 
-use super::{FAILED_BACKOFF_MAX, IN_FLIGHT_MAX, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
+use super::{FAILED_BACKOFF_MAX, IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::rng::Rng;
@@ -108,7 +108,7 @@ impl Sync {
                 let message = format!("{unit}: {error}");
                 // The node is only refused for its name or id, which gossip reports.
                 if matches!(unit, Unit::Service(_)) {
-                    self.refusals.insert(unit, (message.clone(), true));
+                    self.refusals.insert(unit, LastRefusal { message: message.clone(), has_recurred: true });
                 }
                 (REFUSED_BACKOFF_MAX, message)
             }
@@ -116,7 +116,7 @@ impl Sync {
                 let message = format!("{unit}: {error}; the token is set by {}", credential.source());
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
-                self.refusals.insert(unit.clone(), (message.clone(), true));
+                self.refusals.insert(unit.clone(), LastRefusal { message: message.clone(), has_recurred: true });
                 self.dirty.insert(unit);
                 (REFUSED_BACKOFF_MAX, message)
             }
@@ -130,13 +130,18 @@ impl Sync {
     pub fn conditions(&self) -> Vec<Condition> {
         let (of_services, of_node): (Vec<_>, Vec<_>) =
             self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
-        let condition = |kind, (_, (message, _)): &(_, &(String, _)), others| match others {
-            0 => Condition::new(kind, format!("cannot write {message}")),
-            _ => Condition::new(kind, format!("cannot write {message} (and {others} more)")),
-        };
-        let of_node = of_node.first().map(|first| condition(ConditionKind::AgentToken, first, 0));
-        let refused = |first| condition(ConditionKind::RegistrationRefused, first, of_services.len() - 1);
-        of_node.into_iter().chain(of_services.first().map(refused)).collect()
+        let mut conditions = Vec::new();
+        if let Some((_, refusal)) = of_node.first() {
+            conditions.push(Condition::new(ConditionKind::AgentToken, format!("cannot write {}", refusal.message)));
+        }
+        if let Some(((_, refusal), others)) = of_services.split_first() {
+            let detail = match others.len() {
+                0 => format!("cannot write {}", refusal.message),
+                count => format!("cannot write {} (and {count} more)", refusal.message),
+            };
+            conditions.push(Condition::new(ConditionKind::RegistrationRefused, detail));
+        }
+        conditions
     }
 }
 

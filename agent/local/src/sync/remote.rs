@@ -89,7 +89,9 @@ impl RemoteState {
                 let key = id.folded();
                 self.services.remove(&key);
                 let checks: Vec<Key> = self.checks_of(&key).map(|(check, _)| Arc::clone(check)).collect();
-                checks.iter().for_each(|check| self.remove_check(check));
+                for check in &checks {
+                    self.remove_check(check);
+                }
             }
             Command::Deregister(Deregister::Check(_, id)) => self.remove_check(&id.folded()),
             Command::Coordinate(update) => self.coordinate = Some(update.coordinate),

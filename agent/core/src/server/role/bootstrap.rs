@@ -20,7 +20,9 @@ const LOG_DELAY: Duration = Duration::from_secs(1);
 impl Role {
     pub(super) fn candidate(&self, member: &Member) -> Option<Candidate> {
         let tags = ServerTags::of(member).filter(|tags| tags.datacenter == self.config.datacenter)?;
-        matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect).then_some(())?;
+        if !matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect) {
+            return None;
+        }
         Some(Candidate {
             node: member.id,
             engine: tags.engine?,
@@ -58,10 +60,10 @@ impl Role {
             self.bootstrap.waiting()
         });
         match (waiting, &mut self.bootstrap_wait) {
-            (Some(reason), Some(is_logged)) if reason == is_logged.reason => {
+            (Some(reason), Some(wait)) if reason == wait.reason => {
                 // Most reasons are gone with the next message: log only those that last.
-                if !is_logged.is_logged && now.since(is_logged.since) >= LOG_DELAY {
-                    is_logged.is_logged = true;
+                if !wait.is_logged && now.since(wait.since) >= LOG_DELAY {
+                    wait.is_logged = true;
                     tracing::info!("no cluster yet: {reason}");
                 }
             }

@@ -53,36 +53,33 @@ impl Role {
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
             || self.members.iter().any(leaves);
-        if let Some(cluster) = self.cluster
-            && !replica.status().changing
-        {
-            let status = replica.status().clone();
-            let rules = replica.store().autopilot();
-            let progress = Progress { committed: status.committed, matched: &status.progress, rules };
-            let datacenter = &self.config.datacenter;
-            let voters = status.members.voters.iter().map(|voter| voter.engine);
-            // Below this level, a voter that is down holds the level back so that its release can still start.
-            let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
-            self.electorate
-                .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
-            let target = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
-            has_more_work |= self.electorate.has_failed_voter();
-            if let Some(target) = target {
-                has_more_work = true;
-                match replica.change(&target) {
-                    Ok(()) => {
-                        tracing::info!(
-                            voters = target.voters.len(),
-                            learners = target.learners.len(),
-                            "changes servers"
-                        )
-                    }
-                    Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
-                }
-            }
-        }
+        has_more_work |= self.update_configuration(now);
         let next = now + if has_more_work { SHORT_PASS_INTERVAL } else { FULL_PASS_INTERVAL };
         self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS_INTERVAL)));
+    }
+
+    /// Proposes the next change of voters and learners, if one is due. Returns whether to look again soon.
+    fn update_configuration(&mut self, now: Instant) -> bool {
+        let Some(cluster) = self.cluster else { return false };
+        let Some(replica) = self.replica.as_mut().filter(|replica| !replica.status().changing) else { return false };
+        let status = replica.status().clone();
+        let rules = replica.store().autopilot();
+        let progress = Progress { committed: status.committed, matched: &status.progress, rules };
+        let datacenter = &self.config.datacenter;
+        let voters = status.members.voters.iter().map(|voter| voter.engine);
+        // Below this level, a voter that is down holds the level back so that its release can still start.
+        let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
+        self.electorate
+            .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
+        let Some(target) = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress)
+        else {
+            return self.electorate.has_failed_voter();
+        };
+        match replica.change(&target) {
+            Ok(()) => tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers"),
+            Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
+        }
+        true
     }
 
     /// What the leader writes in this pass, the most urgent first.

@@ -182,7 +182,10 @@ impl Role {
             target.voters.retain(|voter| voter.node != node);
             target.learners.retain(|learner| learner.node != node);
             match replica.change(&target) {
-                Ok(()) => (operation.proposed, operation.next_try) = (true, operation.deadline),
+                Ok(()) => {
+                    operation.proposed = true;
+                    operation.next_try = operation.deadline;
+                }
                 Err(Refused::Unchanged | Refused::ChangePending | Refused::Busy) => {}
                 Err(refused) => tracing::debug!("a server is not removed now: {refused}"),
             }

@@ -26,7 +26,13 @@ use std::time::Duration;
 /// How long a server must have been without a leader before it reports that, or can count as given up.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
-/// A recovery on its way to the disk.
+/// A time without a leader.
+pub(super) struct LeaderlessPeriod {
+    since: Instant,
+    is_logged: bool,
+}
+
+/// A recovery that is being written to disk.
 pub(super) struct PendingRecovery {
     ticket: Ticket,
     prospect: Prospect,
@@ -204,16 +210,16 @@ impl Role {
         let Some(status) = self.replica.as_ref().map(Replica::status) else { return };
         if status.leader.is_some() {
             self.last_led_at = Some(now);
-            if let Some((since, true)) = self.leaderless.take() {
+            if let Some(LeaderlessPeriod { since, is_logged: true }) = self.leaderless.take() {
                 tracing::info!("there is a leader again, after {:.0?}", now.since(since));
             }
             return;
         }
-        let (since, is_logged) = self.leaderless.get_or_insert((now, false));
-        if *is_logged || now.since(*since) < LEADERLESS_AFTER {
+        let period = self.leaderless.get_or_insert(LeaderlessPeriod { since: now, is_logged: false });
+        if period.is_logged || now.since(period.since) < LEADERLESS_AFTER {
             return;
         }
-        *is_logged = true;
+        period.is_logged = true;
         let voters = &status.members.voters;
         let living = voters.iter().filter(|voter| self.is_voter_alive(voter)).count();
         if keeps_quorum(living, voters.len()) {
