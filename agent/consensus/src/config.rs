@@ -13,7 +13,7 @@ pub(super) const MEMBERS_MAX: usize = 256;
 /// Maximum size of the entries that wait for a follower's disk. Beyond it further ones are dropped, and the leader sends
 /// them again.
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of what one turn hands out.
+/// Maximum size of what one turn returns to be applied.
 pub(super) const TURN_BYTES_MAX: usize = 4 << 20;
 
 /// How an engine is set up.

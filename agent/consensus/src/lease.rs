@@ -20,7 +20,7 @@ const READ_INDEXES_MAX: usize = 64;
 /// Maximum clock drift between two servers: one part in this many.
 const DRIFT: u32 = 50;
 
-/// See the module's page.
+/// See the module documentation.
 #[derive(Clone, Debug)]
 pub struct Lease {
     duration: Duration,

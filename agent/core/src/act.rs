@@ -1,4 +1,4 @@
-//! What a request can ask the agent itself to do.
+//! The requests that the agent executes itself, rather than the catalog.
 
 use crate::upgrade::UpgradeOrder;
 use lictor_catalog::model::{CheckId, Secret};
@@ -18,7 +18,7 @@ pub enum Act {
     /// Fires a user event.
     Fire(Box<Announcement>),
     Join(Vec<String>),
-    /// As [`Self::Join`], through what the operator has configured: programs that name members are run.
+    /// As [`Self::Join`], for addresses from the configuration, which may also name programs that list members.
     JoinConfigured(Vec<String>),
     /// Reads the configuration again, and applies what can be applied.
     Reload {
@@ -29,7 +29,7 @@ pub enum Act {
         node: String,
         prune: bool,
     },
-    /// Lists or changes the keys of gossip, on all living members.
+    /// Lists or changes the gossip keys on all live members.
     Keys(KeyOrder),
     /// On the leader: hands leadership to this server, or to the best one.
     TransferLeadership(Option<Uuid>),
@@ -39,7 +39,7 @@ pub enum Act {
     Recover(Option<String>),
     /// Does nothing: an answer shows that the agent's thread is alive.
     Turn,
-    /// Gives the agent another token of its own.
+    /// Replaces one of the agent's own tokens.
     SetToken {
         which: AgentToken,
         secret: Secret,
@@ -62,7 +62,7 @@ pub enum Act {
     EndSearch,
     /// Joins those of these former members that are still in this agent's cluster.
     Rejoin(Vec<SocketAddr>),
-    /// Replaces the services that being critical does not deregister.
+    /// Sets the services that are exempt from `deregister_critical_service_after`.
     Protect(Vec<lictor_catalog::model::ServiceId>),
     /// On a server: shows, holds or finishes an upgrade.
     Upgrade(UpgradeOrder),

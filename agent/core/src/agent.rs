@@ -1,7 +1,7 @@
 //! The whole agent as one value: events in, effects out, on one thread and without a clock of its own.
 //!
-//! It routes each event to the part that owns it (gossip, local state, the server's role), passes changes between the
-//! parts, and returns what they want done as effects at the end of each turn. The decisions are in the parts.
+//! It routes each event to the component that owns it (gossip, local state, the server's role), passes changes between
+//! them, and returns their effects at the end of each turn. The components make the decisions.
 //!
 //! It opens no socket or file, starts no thread, reads no clock and uses only seeded random numbers, so that the
 //! runtime and the simulator drive it alike.
@@ -47,21 +47,21 @@ pub struct Agent {
     facts: Arc<Facts>,
     /// The configuration as last read.
     debug_config: Arc<str>,
-    /// Number of local views so far.
+    /// The version of the last [`LocalView`].
     view_version: u64,
     gossip: Gossip,
     wan: Option<WanPool>,
     role: Option<Role>,
     owned: crate::owned::Owned,
     members: Arc<[Member]>,
-    /// With those of other clusters that it was joined with.
+    /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
     /// RPC addresses of the living servers.
     servers: BTreeSet<SocketAddr>,
-    /// What the current tags say about this server.
+    /// The server's state when the gossip tags were last updated.
     server_tags: Option<(OwnServer, ClusterTags)>,
     /// This server has caught up and knows a leader.
     serves: bool,
@@ -78,7 +78,7 @@ pub struct Agent {
     exit_reason: Option<Ending>,
 }
 
-/// A leave under way, and the requests to answer when it is done.
+/// A leave in progress, and the requests to answer when it is done.
 struct PendingLeave {
     tickets: Vec<Ticket>,
     deadline: Instant,
@@ -86,7 +86,7 @@ struct PendingLeave {
     next_transfer: Instant,
 }
 
-/// The parts of an agent.
+/// The components of an agent.
 pub struct Parts {
     pub facts: Arc<Facts>,
     pub gossip: Gossip,
@@ -158,7 +158,7 @@ impl Agent {
             Event::Packet { from, bytes } => self.gossip.packet(now, from, &bytes),
             Event::GossipAsked { ticket, body } => {
                 let body = self.gossip.request(now, &body);
-                // What must be on the disk before the answer.
+                // The request may have changed keys or history, which must be persisted before the response is sent.
                 self.drain_gossip(now, effects);
                 effects.push(Effect::GossipAnswer { ticket, body });
             }
@@ -333,7 +333,7 @@ impl Agent {
         self.role.as_ref()
     }
 
-    /// Ends a turn: handles timers that are due, and returns what the parts want done as effects.
+    /// Ends a turn: handles timers that are due, and returns the components' effects.
     pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self.gossip.deadline().is_some_and(|deadline| deadline <= now) {
             self.gossip.timer(now);
@@ -389,7 +389,7 @@ impl Agent {
         }
     }
 
-    /// Collects the conditions of the parts.
+    /// Collects the conditions of all components.
     fn update_conditions(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
@@ -472,8 +472,8 @@ impl Agent {
         self.servers = servers.into_iter().collect();
     }
 
-    /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
-    /// verifies its peers: they send their messages to one confirmed address.
+    /// Another live member has this agent's ID. Anyone with the gossip key can claim that, so it must not stop a server
+    /// that verifies its peers. Such servers send their messages to one confirmed address only.
     fn handle_duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr, effects: &mut Vec<Effect>) {
         let problem = format!(
             "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
@@ -490,7 +490,7 @@ impl Agent {
         }
     }
 
-    /// Counts and logs a change of a member. With `joins_summarized`, joins were already logged as a count.
+    /// Counts and logs a change of a member. With `joins_summarized`, joins were logged as a count.
     fn log_member_event(&mut self, event: &MemberEvent, joins_summarized: bool) {
         let (word, member) = describe(event);
         match event {
@@ -596,7 +596,7 @@ pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> 
     tags
 }
 
-/// A word for the event, and its member.
+/// The verb for the log, and the member.
 const fn describe(event: &MemberEvent) -> (&'static str, &Member) {
     match event {
         MemberEvent::Joined(member) => ("joined", member),

@@ -91,9 +91,9 @@ pub enum Effect {
     Cluster(Uuid),
     /// This agent is in this cluster from now on, as a server or as a client agent.
     Lineage(Lineage),
-    /// Keep this for the next start. It precedes a change of the cluster.
+    /// Persist this for the next start. It precedes a change of the cluster.
     KeepHistory(ClusterHistory),
-    /// Keep the feature level that is held for the next start, before anything else is done.
+    /// Persist the feature level at which an upgrade is held, before any later effect.
     KeepHold(Option<u32>),
     /// This server's data directory is a copy of that of the live server at this address, and must not be started again.
     MarkDuplicate(SocketAddr),
@@ -108,7 +108,7 @@ pub enum Effect {
     StopProbe {
         run: Run,
     },
-    /// Keep these keys of gossip for the next start.
+    /// Persist these gossip keys.
     KeepKeys(Vec<Key>),
     /// Records of local state, in order; written durably if a ticket waits for them.
     Persist {
@@ -127,10 +127,10 @@ pub enum Effect {
     /// Anti-entropy needs the rows of this node from the catalog.
     Fetch {
         ticket: SyncTicket,
-        /// The fingerprint of those that it knows.
+        /// The fingerprint of its last read, so that unchanged rows need not be sent.
         known: Option<u64>,
     },
-    /// For the metrics: the catalog has a change of this agent's services, after this time.
+    /// For the metrics: how long a change of this agent's services took to reach the catalog.
     Told {
         after: Duration,
     },
@@ -144,9 +144,9 @@ pub enum Effect {
     Conditions(Vec<Condition>),
     /// The agent must stop, for this reason.
     Exit(Ending),
-    /// Of the WAN pool.
+    /// An effect of the WAN pool.
     Wan(WanEffect),
-    /// For the server port of a peer, if it has the path. It may be lost.
+    /// Send this to a peer's server port, if its release supports reports. It may be lost.
     Report {
         address: SocketAddr,
         report: Box<ReplicaReport>,
@@ -187,17 +187,17 @@ pub enum Answer {
     Local(Result<(), Refused>),
     /// How many members were reached, or why none.
     Joined(Result<usize, String>),
-    /// The configuration was read again. `report`: the client wants to know what that led to.
+    /// The configuration was read again. `report`: the client wants the details.
     Reloaded {
         reloaded: Reloaded,
         report: bool,
     },
     /// A user event was fired, or why not.
     Fired(Result<Arc<UserEvent>, NotFired>),
-    /// Done; used for acts that cannot fail.
+    /// Done; used for actions that cannot fail.
     Done,
     UnknownMember(String),
-    /// What each living member said to an order about the keys of gossip.
+    /// Each live member's response to a keyring operation.
     Keys {
         listed: bool,
         holders: Vec<Holder>,
@@ -212,12 +212,12 @@ pub enum Answer {
     Upgrade(Box<UpgradeStatus>),
 }
 
-/// What a member said to an order about the keys of gossip.
+/// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     pub name: NodeName,
     pub is_server: bool,
-    /// Its keys, the one that it seals with first.
+    /// Its gossip keys, the primary one first.
     pub keys: Result<Vec<Key>, String>,
 }
 

@@ -1,16 +1,16 @@
-//! What an operator may order the leader or a survivor to do, and why that is refused.
+//! The results and errors of an operator's requests: changes of the servers, reloads and recovery.
 
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How long an order may take; then the answer is [`CannotOperate::Late`].
+/// How long an operation may take; then the answer is [`CannotOperate::Late`].
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of orders under way.
+/// Maximum number of operations in progress.
 pub(crate) const ORDERS_MAX: usize = 64;
 
-/// Why an order is not carried out. Nothing has changed, except where the text says otherwise.
+/// Why an operation is refused. Nothing has changed, except where the text says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CannotOperate {
@@ -53,6 +53,7 @@ pub struct Reloaded {
 /// What a recovery would do, for the operator to read.
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(rename = "Prospect")]
 pub struct Prospect {
     /// The voters that are given up.
     pub given_up: Vec<String>,

@@ -64,25 +64,25 @@ pub struct Owned {
     local: Local,
     sync: Sync,
     rng: Rng,
-    /// Requests whose change is not persisted yet, with its service.
+    /// By the ticket of their write to disk.
     unpersisted: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
     /// Requests whose change is not in the catalog yet, the oldest first.
     unsynced: Vec<PendingResponse>,
     /// Drains by the ticket of their push, the oldest first.
     pending_drains: BTreeMap<SyncTicket, PendingDrain>,
-    /// Requests that wait for the end of a check's run.
+    /// Requests that wait for the end of a check's run, with the check's key.
     awaited_runs: Vec<(Ticket, Key)>,
     local_effects: Vec<LocalEffect>,
     sync_effects: Vec<SyncEffect>,
     answers: Vec<(Ticket, Result<(), Refused>)>,
     changed: bool,
-    /// Whether changes can reach the catalog.
+    /// Decides whether a response waits for the catalog.
     servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
     is_sync_stopped: bool,
 }
 
-/// The servers, as anti-entropy finds them.
+/// Whether anti-entropy can reach a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServerReachability {
     /// None has been reached since the start. Changes wait for one until this time.
@@ -166,6 +166,7 @@ impl Owned {
         Arc::clone(self.local.node())
     }
 
+    /// Handles a request to change a service or a check. A drain with a minimum goes to the servers first.
     pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
         if let Some(service_id) = change.resumes() {
             self.cancel_drains(&ServiceId::from(service_id));
@@ -217,6 +218,7 @@ impl Owned {
         }
     }
 
+    /// A change was written to disk, or `failed` says why not.
     pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
         // The agent's own changes, such as the removal of a critical service, have no request.
@@ -253,12 +255,13 @@ impl Owned {
         self.answers.extend(self.unsynced.extract_if(.., is_done).map(|pending| (pending.ticket, Ok(()))));
     }
 
+    /// A run of a check has ended.
     pub fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
         let check = self.local.check_of_run(run);
         self.local.outcome(now, run, outcome, &mut self.local_effects);
         let Some(check) = check.filter(|_| !self.awaited_runs.is_empty()) else { return };
         let service = self.local.service_of_check(&check);
-        // A run that was called off is followed by another, unless its check is gone.
+        // A cancelled run is followed by another, unless its check is gone.
         if service.is_none() || *outcome != Outcome::Stopped {
             let ended: Vec<_> = self.awaited_runs.extract_if(.., |(_, awaited)| *awaited == check).collect();
             ended
@@ -280,7 +283,7 @@ impl Owned {
         }
     }
 
-    /// Answers requests for checks that are no longer run.
+    /// Fails the requests that wait for a check that was removed, or no longer runs.
     fn fail_removed_checks(&mut self) {
         for (ticket, check) in self.awaited_runs.extract_if(.., |(_, check)| !self.local.is_periodic(check)) {
             self.answers.push((ticket, Err(Refused::UnknownCheck(check.to_string()))));
@@ -297,18 +300,20 @@ impl Owned {
         self.local.flapping()
     }
 
+    /// The result of an [`Effect::Fetch`]; `None` if no server responded.
     pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<Fetched>) {
         self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
         let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));
         self.sync.fetched(now, ticket, rows, &mut self.local, &mut self.rng, &mut self.sync_effects);
-        // Publishes what was taken over from the catalog.
+        // Publishes the tags that were adopted from the catalog (`EnableTagOverride`).
         self.local.settle(now, &mut self.local_effects);
     }
 
+    /// The result of an [`Effect::Push`].
     pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: Pushed) {
         self.servers =
             if pushed == Pushed::Failed { ServerReachability::Unreachable } else { ServerReachability::Reachable };
-        // Before anti-entropy learns of the check, which it would remove.
+        // Apply the drain first. Otherwise anti-entropy would find its check only in the catalog, and remove it.
         if let Some(drain) = self.pending_drains.remove(&ticket) {
             self.finish_drain(now, drain, &pushed);
         }

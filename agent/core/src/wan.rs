@@ -104,7 +104,7 @@ impl WanPool {
         self.next_join = Some(now);
     }
 
-    /// Returns whether there was one.
+    /// Removes the remembered servers that match. Returns whether there were any.
     fn forget(&mut self, matches: impl Fn(&Member) -> bool) -> bool {
         let count = self.remembered.extract_if(.., |server| matches(server)).count();
         self.is_outdated |= count > 0;
@@ -238,7 +238,7 @@ impl WanPool {
 
     fn members(&mut self) -> Arc<[Member]> {
         let mut members = self.gossip.members();
-        // A live server has told which others its datacenter has.
+        // Once a server of a datacenter is live, gossip knows all its others.
         self.forget(|server| {
             let is_neighbour = |known: &Member| known.is_live() && known.tags.get("dc") == server.tags.get("dc");
             members.iter().any(|known| known.name == server.name || is_neighbour(known))

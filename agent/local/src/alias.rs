@@ -32,7 +32,7 @@ impl Local {
             if stale_alias_targets.is_empty() {
                 return;
             }
-            // The node's own checks, under the empty key, count for each.
+            // The node's own checks, under the empty key, affect every alias.
             let due: Vec<Key> = if stale_alias_targets.contains("") {
                 self.aliases.iter().map(|(_, check)| Key::clone(check)).collect()
             } else {

@@ -1,4 +1,4 @@
-//! Applies changes. Every function here leaves services, checks, timers and the notes for anti-entropy consistent.
+//! Applies changes. Every function here leaves services, checks, timers and anti-entropy's list of changes consistent.
 
 use super::alias::target_of;
 use super::change::{Change, Refused};
@@ -14,7 +14,7 @@ use lictor_catalog::{Check, Service, Status};
 use std::sync::Arc;
 
 impl Local {
-    /// Applies a change that was admitted, perhaps some time ago: what it depends on may be gone by now.
+    /// Applies a change that was validated, perhaps some time ago: what it depends on may be gone by now.
     pub(super) fn commit(&mut self, now: Instant, change: Change, effects: &mut Vec<Effect>) -> Result<(), Refused> {
         match change {
             Change::RegisterService { spec, replace_checks } => {

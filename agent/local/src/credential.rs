@@ -1,4 +1,4 @@
-//! Whose token counts when the agent writes to the catalog.
+//! Which token the agent uses for a write to the catalog.
 
 use super::state::{Key, Local, OwnedCheck};
 use lictor_catalog::model::Secret;
@@ -6,11 +6,11 @@ use lictor_catalog::model::Secret;
 /// A token, by where it comes from: the agent's own may change at any time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
-    /// That of the agent.
+    /// The agent's token.
     Agent,
-    /// That of the client which registered the service or check; empty if it had none.
+    /// The token of the client that registered the service or check; empty if it had none.
     Given(Secret),
-    /// That for what configuration files define.
+    /// The token for definitions in configuration files.
     Files,
 }
 
@@ -31,7 +31,7 @@ impl Credential {
 }
 
 impl Local {
-    /// With whose token a service is written.
+    /// The token with which a service is written.
     pub(super) fn credential_of(&self, service: &Key) -> Credential {
         let owned = self.services.get(service);
         owned.map_or(Credential::Agent, |owned| Credential::of(&owned.token, owned.from_file))

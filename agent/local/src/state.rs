@@ -37,9 +37,9 @@ const REAP_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of changes that wait for the disk.
 const STAGED_MAX: usize = 4096;
 
-/// How fast past changes of a status are forgotten where `check_flap_half_life` does not say.
+/// How fast past changes of a status are forgotten if `check_flap_half_life` is not set.
 const FLAP_HALF_LIFE: Duration = Duration::from_secs(60);
-/// The output of a check that is flapping. It does not change, so that the catalog is left in peace.
+/// The output of a check that is flapping. It does not change, so that it causes no writes to the catalog.
 const FLAPPING_OUTPUT: &str =
     "The status changes all the time (flapping). The check keeps its worst status of late until it is steady.";
 
@@ -56,7 +56,7 @@ pub struct LocalOptions {
     pub output_max: usize,
     /// `discard_check_output`.
     pub discard_output: bool,
-    /// `check_flap_half_life`: above zero, a check that is flapping keeps its worst status of late.
+    /// `check_flap_half_life`: above zero, a flapping check keeps its worst recent status.
     pub flap_half_life: Duration,
     /// The Unix time of `Instant(0)` in ms, so that deadlines on disk have a meaning for the next process.
     pub unix_ms_at_zero: u64,
@@ -118,12 +118,13 @@ pub struct Local {
     /// The checks of each service, by their keys; checks of the node are under the empty key.
     pub(super) by_service: BTreeSet<(Key, Key)>,
     pub(super) runs: Checks,
+    /// Changes that wait for the disk.
     pub(super) staged: BTreeMap<Ticket, Change>,
     last_ticket: u64,
     /// Services that changed, or whose checks did, since anti-entropy last looked; the empty key stands for the node's
     /// own checks.
     pub(super) touched: BTreeSet<Key>,
-    /// Alias checks, each after the service that it follows.
+    /// Pairs of a service and an alias check that mirrors it.
     pub(super) aliases: BTreeSet<(Key, Key)>,
     /// Services that changed, or whose checks did, since their aliases were updated.
     pub(super) stale_alias_targets: BTreeSet<Key>,
@@ -136,7 +137,7 @@ pub struct Local {
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
-    /// The services that being critical does not deregister.
+    /// The services that are exempt from `deregister_critical_service_after`.
     protected: BTreeSet<Key>,
 }
 
@@ -187,7 +188,7 @@ impl Local {
         changed
     }
 
-    /// The service that a change concerns, asked before it is made; the empty key stands for the node.
+    /// The service that a change affects; the empty key stands for the node. Call it before the change is applied.
     #[doc(hidden)]
     pub fn service_of(&self, change: &Change) -> Key {
         match change {
@@ -383,7 +384,7 @@ impl Local {
         Ok(())
     }
 
-    /// The status and output that a result leads to: a check that is flapping may keep the worst status of late.
+    /// The status and output that a result leads to: a check that is flapping may keep its worst recent status.
     fn damp_flapping(&mut self, now: Instant, key: &Key, status: Status, output: String) -> (Status, String) {
         let Some(check) = self.checks.get_mut(key) else { return (status, output) };
         let half_life = self.options.flap_half_life;
@@ -396,7 +397,7 @@ impl Local {
         if half_life.is_zero() {
             return (status, output);
         }
-        // The time for which it has been critical without a break begins when it is steady again.
+        // A flapping check is not critical continuously, so the time until deregistration starts again.
         check.critical_since = check.critical_since.map(|_| now);
         // An instance that refuses connections must not be retained.
         match is_refusal(&check.row.kind, &output) {
@@ -405,7 +406,7 @@ impl Local {
         }
     }
 
-    /// Replaces the services that being critical does not deregister.
+    /// Sets the services that are exempt from `deregister_critical_service_after`.
     #[doc(hidden)]
     pub fn protect(&mut self, services: &[ServiceId]) {
         self.protected = services.iter().map(ServiceId::folded).collect();
@@ -421,19 +422,19 @@ impl Local {
         self.flapping.len()
     }
 
-    /// Whether a check is run from time to time.
+    /// Whether a check runs at an interval, unlike a TTL check or a local alias.
     #[doc(hidden)]
     pub fn is_periodic(&self, key: &Key) -> bool {
         self.runs.is_run(key)
     }
 
-    /// Sets the time of day.
+    /// Sets the Unix time of `Instant(0)`.
     #[doc(hidden)]
     pub const fn set_wall_clock(&mut self, unix_ms_at_zero: u64) {
         self.options.unix_ms_at_zero = unix_ms_at_zero;
     }
 
-    /// The check that this run is of.
+    /// The check to which a run belongs.
     #[doc(hidden)]
     pub fn check_of_run(&self, run: Run) -> Option<Key> {
         self.runs.key_of(run)

@@ -34,8 +34,9 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 32;
 /// Maximum backoff after a request that no leader answered; longer in large clusters.
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Minimum delay of the full sync after a server has appeared. As much again is added as jitter.
 const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
-/// How long to wait for an answer before it counts as lost.
+/// How long to wait for an answer before it is considered lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of a cluster up to which every member runs a full sync each minute.
 const SCALE_THRESHOLD: usize = 128;
@@ -58,7 +59,7 @@ pub enum SyncEffect {
         command: Command,
         credential: Credential,
     },
-    /// The catalog has a local change, after this time.
+    /// For the metrics: how long a local change took to reach the catalog.
     Told(Duration),
     /// For the log.
     Info(String),
@@ -103,10 +104,10 @@ enum Unit {
     Coordinate,
 }
 
-/// What a read of this node's rows has brought.
+/// The result of reading this node's rows.
 #[derive(Debug)]
 pub enum Fetched {
-    /// They are those that the last read brought.
+    /// They have not changed since the last read.
     Unchanged,
     Rows(Box<Store>),
 }
@@ -138,6 +139,7 @@ pub struct Sync {
     remote: Option<RemoteState>,
     /// The fingerprint of the last read, as long as nothing was written since.
     fingerprint: Option<u64>,
+    /// The units that may differ from the catalog.
     dirty: BTreeSet<Unit>,
     /// Services with local changes that the catalog does not have yet, since when.
     changed: BTreeMap<Key, Instant>,
@@ -148,7 +150,7 @@ pub struct Sync {
     /// Writes that were applied while the fetch was under way, which may have missed them.
     overlapping: Vec<Command>,
     next_full_sync: Option<Instant>,
-    /// Until when a blind agent trusts its own writes.
+    /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_blind`].
     blind_until: Instant,
     leader_known: bool,
     /// Outputs whose push is delayed.
@@ -161,7 +163,8 @@ pub struct Sync {
     /// The node's coordinate, and when it is next compared with the catalog's.
     coordinate: Option<Coordinate>,
     next_coordinate_sync: Option<Instant>,
-    /// Zero at first: the level of a new cluster rises right after an agent may have read it.
+    /// Delay of the next full sync while the feature level is too low for a service. Zero at first, since the level
+    /// of a new cluster rises right after an agent may have read it.
     level_delay: Duration,
     last_ticket: u64,
 }
@@ -258,7 +261,7 @@ impl Sync {
         self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY));
     }
 
-    /// A change of this service was asked for at that time, and made now.
+    /// Records when a change of this service was requested, for the metric of how long it takes to sync.
     pub fn changed_since(&mut self, service: &Key, since: Instant) {
         self.changed.entry(Arc::clone(service)).or_insert(since);
     }
@@ -305,7 +308,7 @@ impl Sync {
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
-    /// refused or failed is not repeated before the next full sync, and does not count.
+    /// refused or failed is ignored, since it is not repeated before the next full sync.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
@@ -342,6 +345,7 @@ impl Sync {
         let Some(remote) = self.remote.take() else { return };
         let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {
+            // Services wait for the node, which their own tokens may not create.
             if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
                 break;
             }

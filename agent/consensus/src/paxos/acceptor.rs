@@ -40,7 +40,7 @@ impl Paxos {
         self.instance = Instance::acceptor(&self.configuration, self.me, &mut self.log);
     }
 
-    /// Whether a proposer is heeded. `free`: no lease stands against a higher ballot.
+    /// Whether to process a message of this ballot. A higher one is promised if `free`, that is, if no lease forbids it.
     fn accepts_proposer(&mut self, ballot: Ballot, free: bool) -> bool {
         if ballot > self.log.vote.promised && free {
             self.follow(ballot);
@@ -62,7 +62,7 @@ impl Paxos {
         }
     }
 
-    /// Phase 2b, and the news of what is decided. While the disk is behind, it is dropped and asked for again later.
+    /// Phase 2b, and `Decide`. While the disk is behind, the message is dropped, and requested again later.
     pub(super) fn on_accept(&mut self, from: Peer, header: Header, accept: Body) {
         if !self.is_congested()
             && let Some(instance) = &mut self.instance

@@ -28,7 +28,7 @@ pub(super) struct Disk {
     durable: Content,
     /// The vote of the last batch, synced or not.
     pub(super) written: Vote,
-    /// The decided index alone is written once a tick: peers can tell it again.
+    /// The decided index alone is written once a tick: if it is lost, peers report it again.
     pub(super) decided_is_due: bool,
     queued: VecDeque<Queued>,
     /// Totals of `queued`.

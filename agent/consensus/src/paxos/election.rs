@@ -1,8 +1,9 @@
-//! Which server proposes. Paxos is safe with any number of proposers; this only sees to it that there is one.
+//! Which server proposes. Paxos is safe with any number of proposers; this only ensures that there is one.
 //!
 //! The rule is that of Omni-Paxos's ballot leader election: a server can be elected if it reaches a majority, whatever
-//! its log. Servers without a leader tell the voters so. One that exchanges this with a majority stands, unless it
-//! hears of another with a higher rank. A server that is cut off raises no ballot, and disturbs nothing on its return.
+//! its log. Servers without a leader announce that to the voters. One that exchanges announcements with a majority
+//! campaigns, unless another has a higher rank. A partitioned server raises no ballot, and so disturbs nothing when it
+//! returns.
 //!
 //! The crate's own election is not used: its clock cannot wait for a lease, and it would keep a proposer whose disk is
 //! full for ever.
@@ -13,7 +14,7 @@ use super::proposer::Proposer;
 use crate::Peer;
 use std::collections::BTreeMap;
 
-/// Number of decided entries that a server may lack when it stands. With more, it learns them first, and one that has
+/// Number of decided entries that a server may lack when it campaigns. With more, it learns them first, and one that has
 /// them is elected meanwhile if it can be.
 const LAG_MAX: u64 = 1024;
 /// Number of election timeouts for which the others wait for a candidate that writes its ballot.
@@ -33,7 +34,7 @@ pub(super) struct Election {
     candidate_since: u64,
     /// Number of its candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
     backoff: u32,
-    /// What other members without a leader have said last, with their promise and the tick.
+    /// The last announcement of each other member without a leader, with their promise and the tick.
     others: BTreeMap<Peer, (Standing, Ballot, u64)>,
 }
 
@@ -93,7 +94,7 @@ impl Paxos {
         }
         let rank = self.is_eligible().then(|| self.rank());
         self.election.eligible = rank.map(|_| self.election.eligible.unwrap_or(now));
-        // The others lose their leader at about the same time, and need a moment to tell their ranks.
+        // The others lose their leader at about the same time, and need a moment to announce their ranks.
         let waited = self.election.eligible.is_some_and(|since| now >= since + timeout / 3);
         let others = self.election.others.values();
         if waited && others.clone().all(|(standing, ..)| standing.rank < rank) {

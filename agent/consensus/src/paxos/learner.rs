@@ -1,5 +1,5 @@
 //! The learner: a server fetches decided entries from a peer, piece by piece, or the state if they were compacted. That
-//! is how servers without a vote follow the log, and how voters that have missed much come near enough to take part.
+//! is how servers without a vote follow the log, and how voters that have missed much catch up far enough to take part.
 //!
 //! # Why an acceptor may learn
 //!
@@ -63,7 +63,7 @@ impl Learner {
 }
 
 impl Paxos {
-    /// A peer has something that is missing here. It may be on its way.
+    /// Notes that a peer has entries that this server lacks. They may be in transit, so nothing is requested yet.
     pub(super) fn catch_up_from(&mut self, peer: Peer) {
         let answered = match self.learner.source {
             Some(source) if source.peer == peer => source.answered,
@@ -103,7 +103,7 @@ impl Paxos {
         }
     }
 
-    /// Asks a peer to go on from where this server is: by phase 1 if it proposes to this server, else by learning.
+    /// Asks a peer to continue from the end of this server's log: by phase 1 if it proposes to this server, else by learning.
     fn request_catch_up(&mut self, peer: Peer, header: Header) {
         let proposes = (header.configuration, header.ballot) == (self.configuration.since, self.log.vote.promised)
             && self.configuration.owner(header.ballot) == Some(peer)
@@ -201,7 +201,7 @@ impl Paxos {
         self.learner.step();
         let behind = decided < header.decided;
         let follows = self.leader() == Some(from) && self.configuration.members.node(self.me).is_some();
-        // The entries of its own ballot a leader can send in phase 2, without a pause.
+        // A leader can stream the entries of its own ballot in phase 2, which needs no further fetch.
         let near = !behind || self.log.ballot(decided) == Some(header.ballot);
         if !more && follows && near {
             self.request_catch_up(from, header);

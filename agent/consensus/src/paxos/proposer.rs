@@ -50,7 +50,7 @@ struct PendingRead {
 
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
-    /// The successor, until it was told.
+    /// The successor, until `TakeOver` was sent.
     to: Option<Peer>,
     /// The tick at which the leader gives up, and proposes again.
     until: u64,
@@ -61,7 +61,7 @@ impl Proposer {
         self.transfer.is_some()
     }
 
-    /// What a follower has reached. The proposer itself has reached everything.
+    /// One measure of a follower's progress. For the proposer itself it is the maximum.
     fn reached(&self, peer: Peer, what: impl Fn(&Follower) -> u64) -> u64 {
         self.followers.get(&peer).map_or(u64::MAX, what)
     }
@@ -165,9 +165,9 @@ impl Paxos {
         Ok(())
     }
 
-    /// Learns what a majority has accepted. The crate counts the proposer's own vote at once, so it is told of the
-    /// others only as far as the own disk has come. That lets entries leave before they are written, and all disks work
-    /// at the same time.
+    /// Learns what a majority has accepted. The crate counts the proposer's own vote at once, so it gets the other
+    /// votes only for entries that are on this server's disk. That lets entries be sent before they are written, so that
+    /// all disks work in parallel.
     fn count_votes(&mut self) {
         let Some(proposer) = &self.proposer else { return };
         let voted = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.accepted));
@@ -231,8 +231,8 @@ impl Paxos {
         }
     }
 
-    /// Tells the successor once it has everything and no write waits for an answer. What a stalled disk keeps from
-    /// being decided here, the successor decides.
+    /// Sends `TakeOver` once the successor has all entries and all are decided. If this disk is stalled, the
+    /// successor decides the rest.
     fn advance_transfer(&mut self) {
         let Some(Proposer { transfer: Some(transfer), followers, .. }) = &mut self.proposer else { return };
         let last = self.log.last();

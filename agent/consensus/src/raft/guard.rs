@@ -1,4 +1,4 @@
-//! Guards against traps of the engine: messages on which it would stop the process, elections that it cannot win yet,
+//! Guards against pitfalls of the `raft` crate: messages on which it would panic, elections that it cannot win yet,
 //! and its own RNG.
 
 use super::Raft;
@@ -58,7 +58,7 @@ impl Raft {
     }
 
     /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
-    /// it yet: in an election it would look for the entries in between, and stop the process.
+    /// it yet: in an election it would look for the entries in between, and panic.
     #[doc(hidden)]
     pub fn installs(&self) -> bool {
         self.node.raft.raft_log.unstable_snapshot().is_some()
@@ -127,7 +127,7 @@ impl Raft {
     /// applied its own removal yet, and still hold a lease.
     pub(super) fn campaign_if_only_voter(&mut self) {
         if self.is_only_voter() && !self.may_follow() && !self.must_wait_for_disk() {
-            // It stays a follower until agreed changes of members are applied; the next tick tries again.
+            // It stays a follower until committed changes of members are applied; the next tick tries again.
             let _ = self.node.campaign();
         }
     }
@@ -141,9 +141,9 @@ impl Raft {
         }
     }
 
-    /// The engine draws its election timeout from the thread's RNG. After every call it is overwritten with one from
-    /// our own RNG, which is drawn anew only when role or term changed: comparing the two timeouts instead would depend
-    /// on the engine's draw.
+    /// The crate takes its election timeout from the thread's RNG. After every call it is overwritten with one from
+    /// our own RNG, which changes only with the role or the term. Comparing the two timeouts instead would make runs
+    /// depend on the thread's RNG.
     pub(super) fn overwrite_timeout(&mut self) {
         let now = (self.node.raft.state, self.node.raft.term);
         if self.timeout_chosen_for != now {

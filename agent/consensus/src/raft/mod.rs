@@ -1,8 +1,8 @@
 //! Raft as an [`Engine`]: an adapter of the `raft` crate (`=0.7.0`).
 //!
-//! It keeps the effects of a turn in a safe order, and its callers from the traps of that crate; each guard names its
-//! trap. It reads no clock (ticks come in) and uses only its own RNG: after each call it overwrites the election
-//! timeout, which the crate draws from the thread's RNG, so that a seed replays a run.
+//! It keeps the effects of a turn in a safe order, and guards against pitfalls of that crate, each described where it is
+//! handled. It reads no clock (ticks come in) and uses only its own RNG: after each call it overwrites the election
+//! timeout, which the crate takes from the thread's RNG, so that a seed replays a run.
 
 pub mod codec;
 mod guard;
@@ -32,16 +32,17 @@ pub struct Raft {
     pub node: RawNode<Memory>,
     rng: Rng,
     config: Config,
-    /// The election timeout in force, and the role and the term it was drawn for.
+    /// The election timeout in force, and the role and the term for which it was chosen.
     timeout: usize,
     timeout_chosen_for: (StateRole, u64),
-    /// Ticks for which vote requests are dropped after a restart.
+    /// Ticks for which vote requests are dropped after a restart, since a leader's lease may rest on this server.
     vote_ban_ticks: u64,
     names: Names,
     /// Configurations by the index from which they hold, the one at the last snapshot first.
     confs: VecDeque<(u64, Conf, Names)>,
-    /// Agreed, but not handed out yet.
+    /// Committed, but not yet returned to the host.
     undelivered: VecDeque<Delivery>,
+    /// The last index that was returned to the host to apply.
     delivered: u64,
     /// Batches given out and not reported as stored.
     queued: VecDeque<PendingBatch>,
@@ -52,7 +53,7 @@ pub struct Raft {
     /// The last vote record that is known to be on disk.
     durable: Vote,
     compaction: Option<Handle>,
-    /// The log store was told to forget the records before this index.
+    /// The log store may discard the records before this index.
     discarded_before: u64,
     /// The epoch of the last leadership transfer.
     transferred: Option<u64>,
@@ -74,6 +75,7 @@ enum Delivery {
     Snapshot(Snapshot),
 }
 
+/// A batch that is being written, and the messages that wait for it.
 #[derive(Default)]
 struct PendingBatch {
     batch: u64,
@@ -81,7 +83,7 @@ struct PendingBatch {
     sync: bool,
     /// The vote record once this batch is written.
     vote: Vote,
-    /// It holds a term or a vote that the disk does not have yet.
+    /// It contains a term or a vote that the disk does not have yet.
     has_unsynced_vote: bool,
     /// Total size of its entries.
     bytes: usize,
@@ -181,7 +183,7 @@ impl Engine for Raft {
         if self.changing() {
             return Err(Refused::ChangePending);
         }
-        // An entry of our own term must have been agreed first (the single-server bug of Raft's dissertation, §4.1).
+        // An entry of our own term must have been committed first (the single-server bug of Raft's dissertation, §4.1).
         if !self.node.raft.commit_to_current_term() {
             return Err(Refused::Busy);
         }

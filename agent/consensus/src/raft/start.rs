@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum number of appends on their way to one peer.
 const APPENDS_MAX: usize = 64;
-/// Maximum size of the proposals that wait for agreement.
+/// Maximum size of the proposals that are not committed yet.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 
 /// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
@@ -23,13 +23,13 @@ pub fn bootstrap(members: &Members) -> Snapshot {
     initial_snapshot(members, Index(1), 1)
 }
 
-/// What a Raft engine starts from that goes on where a log of any kind ends. `epoch`: the last one of that log's engine.
+/// The initial state of a Raft engine that continues a log of either algorithm. `epoch`: that log's last epoch.
 pub fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
     let vote = Vote { term: epoch, vote: 0, commit: last.0 };
     Claim { commands, snapshot: initial_snapshot(members, last, epoch), vote: vote.encode() }
 }
 
-/// A snapshot that no log leads to.
+/// A snapshot that is not the result of compacting a log.
 fn initial_snapshot(members: &Members, index: Index, term: u64) -> Snapshot {
     let sorted = members.sorted();
     let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
@@ -41,7 +41,7 @@ fn initial_snapshot(members: &Members, index: Index, term: u64) -> Snapshot {
 impl Raft {
     /// Starts from the content of the log store, which is empty on a server that waits to be added.
     ///
-    /// The host must have restored the snapshot's state; everything agreed after it comes out of `ready` again.
+    /// The host must have restored the snapshot's state; everything committed after it comes out of `ready` again.
     ///
     /// # Errors
     /// [`RecoverError`] when the parts do not fit together.

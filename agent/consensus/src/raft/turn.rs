@@ -86,7 +86,7 @@ impl Raft {
         self.names = handle.names.iter().copied().collect();
         self.confs.clear();
         self.confs.push_back((handle.index, handle.conf.clone(), self.names.clone()));
-        // Everything not yet handed out lies inside the snapshot.
+        // Everything not yet delivered lies inside the snapshot.
         self.undelivered.clear();
         self.compaction = None;
         self.node.mut_store().install(handle.clone());
@@ -105,7 +105,7 @@ impl Raft {
         (u64::from_le_bytes(*id) == self.id).then_some(u64::from_le_bytes(request_id.try_into().ok()?))
     }
 
-    /// A change of members waits until its commit index is on disk; everything else is handed out at once.
+    /// A change of members waits until its commit index is on disk; everything else is delivered at once.
     fn can_deliver(&self) -> bool {
         match self.undelivered.front() {
             Some(Delivery::Entry(entry)) if is_change(entry) => {
@@ -225,12 +225,12 @@ impl Raft {
         Some(Handle { index, term: log.term(index).ok()?, conf: conf.clone(), names })
     }
 
-    /// Everything after what was handed out, and a snapshot at the end of the log with only these members.
+    /// Everything after what was delivered, and a snapshot at the end of the log with only these members.
     pub(super) fn build_claim(&self, members: &Members) -> Option<Claim> {
         let log = &self.node.raft.raft_log;
         let applied = log.applied();
         let last = log.last_index();
-        // The host does not have a snapshot yet that is being written to disk, nor what was agreed but not handed out.
+        // The host does not have a snapshot yet that is being written to disk, nor what is committed but not delivered.
         if self.installs() || self.delivered != applied {
             return None;
         }

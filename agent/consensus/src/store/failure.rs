@@ -34,7 +34,7 @@ impl Failure {
     }
 }
 
-/// Tells the first failure of a watched backend.
+/// Records the first failure of a backend.
 #[derive(Clone, Debug, Default)]
 pub struct Witness(Arc<Mutex<Option<Failure>>>);
 

@@ -1,4 +1,4 @@
-//! The log store: keeps what an engine has promised and agreed durable, in a redb database and in segment files.
+//! The log store: keeps what an engine has promised and accepted durable, in a redb database and in segment files.
 //!
 //! It owns the records (each with its own checksum and place, all verified when the store is opened), the order of a
 //! transaction and the meaning of a failed write. It reaches files only through a [`redb::StorageBackend`] and a
@@ -284,7 +284,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The witness knows which call failed; redb's errors after the first only say that there was one.
+    /// The recorded failure names the call that failed; redb's errors after the first only say that there was one.
     fn explain(&self, refused: redb::Error) -> WriteError {
         match self.witness().first() {
             Some(failure) if failure.is_full() => WriteError::Full(failure.cause()),

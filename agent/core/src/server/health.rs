@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How long a follower may lack entries without storing any. One with a full disk still responds to heartbeats.
 const STALL_MAX: Duration = Duration::from_secs(2);
 
-/// When each server was last heard, and since when it has been as healthy, or unhealthy, as it is.
+/// When each server was last heard, and since when it has been healthy or unhealthy.
 #[derive(Debug, Default)]
 pub struct Pulse {
     last_heard: BTreeMap<EngineId, Instant>,

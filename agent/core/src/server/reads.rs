@@ -21,7 +21,7 @@ pub(super) struct Reads {
     pub(super) next_request_id: u64,
     /// Waiting for the next read-index request.
     pub(super) queued: Vec<Ticket>,
-    /// Under way, with the tick of the request. A request may never be answered: its tickets are then sent with a later
+    /// By request id, with the tick of the request. A request may never be answered: its tickets are then sent with a later
     /// one.
     pub(super) in_flight: BTreeMap<u64, (u64, Vec<Ticket>)>,
 }
@@ -50,7 +50,7 @@ impl Reads {
 /// committed by then.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CatchUp {
-    /// The leadership that it follows; each one begins anew.
+    /// The term of the leader. Catching up starts again with each term.
     epoch: u64,
     /// When the leader was last heard.
     last_contact: Instant,
@@ -66,7 +66,7 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// A message of the leader came.
+    /// Records a message from the leader.
     pub(super) fn record_contact(&mut self, now: Instant) {
         let unconfirmed = self.first.is_some_and(|(_, sent_at)| now.since(sent_at) > CONFIRM_INTERVAL);
         if self.done && (unconfirmed || now.since(self.last_contact) > LEADER_SILENCE_MAX) {

@@ -25,7 +25,7 @@ const ALIVE_OUTPUT: &str = "Agent alive and reachable";
 const FAILED_OUTPUT: &str = "Agent not live or unreachable";
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
-/// How long a node must be unknown to gossip before the date of its failure counts.
+/// How long a node must be unknown to gossip before the recorded time of its failure applies.
 const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of members in one slice; each needs one write at most.
 const SLICE_MAX: usize = 256;
@@ -46,9 +46,9 @@ pub struct Reconciler {
     unknown_since: BTreeMap<NodeName, Instant>,
     /// The failed members that gossip has forgotten, while they have nodes. Followers note them too.
     reaped: BTreeMap<Uuid, Member>,
-    /// The date of the current pass.
+    /// The Unix time of the current pass.
     pub(super) unix_ms: u64,
-    /// The waits for unknown nodes then begin anew.
+    /// The wall clock was set, so the grace periods of unknown nodes start again.
     pub(super) has_date_jumped: bool,
     due: Option<Instant>,
     /// Position of the next member to look at.

@@ -2,7 +2,7 @@
 //! that wait.
 //!
 //! It turns committed entries into a newer [`View`] and publishes it once per batch, before that batch's answers are given.
-//! It never touches a disk or a socket: what the engine asks for leaves as effects, in order.
+//! It never touches a disk or a socket: the engine's writes and messages are returned as effects, in order.
 
 mod admission;
 mod failover;
@@ -87,10 +87,11 @@ pub struct Replica {
     store: Store,
     /// States that arrived with messages in this turn; the engine installs at most one of them.
     received_states: BTreeMap<Index, Store>,
-    /// The state that the engine was told to compact to.
+    /// The state at the index to which the engine is compacting.
     compacting: Option<(Index, Store)>,
     /// The state of the last compaction or installation, sent to peers that lag.
     saved: Option<(Index, Store)>,
+    /// Proposed writes by their index, each with the id of its entry.
     writes: BTreeMap<Index, (Ticket, u64)>,
     next_write: u64,
     admission: Admission,
@@ -242,7 +243,7 @@ impl Replica {
         }
     }
 
-    /// Takes over the handling of a [`Diverging::Forgotten`] that the last message has shown. Also returns its epoch.
+    /// If the last message revealed lost entries, returns that error and the epoch, for the caller to repair the log.
     pub(super) fn take_loss(&mut self) -> Option<(Diverging, u64)> {
         Some((self.diverging.take()?, self.engine.status().epoch))
     }
@@ -337,7 +338,7 @@ impl Replica {
                 let refused = self.reads.queued.drain(..);
                 self.answers.extend(refused.map(|ticket| (ticket, Answer::Unserved(Unserved::NoLeader))));
             }
-            // Not settled yet: the next tick asks again.
+            // A new leader must first commit an entry of its own term. A later tick tries again.
             Err(_) => {}
         }
     }
@@ -577,7 +578,7 @@ impl Replica {
 
     fn complete_read_index(&mut self, request_id: u64, index: Index) {
         let status = self.engine.status();
-        // A leader that was confirmed had the newest state when it asked.
+        // A quorum has confirmed this leader, so its state was current when it sent the request.
         let confirmed = self.lease.asked_at(request_id).filter(|_| status.leading);
         self.view.heard = self.view.heard.max(confirmed.unwrap_or_default());
         self.lease.answered(request_id, &status);

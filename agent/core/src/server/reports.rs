@@ -1,5 +1,5 @@
-//! What the leader tells of the servers through the log, so that each of them can say it, also when there is no leader: that it
-//! leads, and which others do not keep up.
+//! The leader records in the log that it leads, and which servers do not keep up. Any server can then report that,
+//! even without a leader.
 
 use crate::view::Server;
 use lictor_base::time::Instant;
@@ -9,12 +9,12 @@ use lictor_catalog::{Command, Index, Store};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a server must be as it is before that is told: most pauses are over at once.
+/// How long a server's state must last to be recorded, since most interruptions are brief.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What this leader has told, and since when each server has been as it is. A new leader begins anew.
+/// What this leader has recorded, and since when each server has had its state. A new leader begins anew.
 #[derive(Debug, Default)]
 pub struct Reports {
     leads: bool,
@@ -23,7 +23,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// What is to be told now. `last`: the end of the leader's log.
+    /// The commands to propose now. `last`: the end of the leader's log.
     pub fn wish(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
         if store.feature_level() < JOURNAL_LEVEL || self.next.is_some_and(|next| now < next) {
             return Vec::new();
@@ -48,13 +48,13 @@ impl Reports {
         commands
     }
 
-    /// That this server leads was not told after all.
+    /// The command that records this leader could not be proposed, and has to be repeated.
     pub const fn lost(&mut self) {
         self.leads = false;
     }
 }
 
-/// Whether nothing is new about a server that does not lead. By how much it trails changes all the time.
+/// Whether a follower's state is the recorded one. The size of its lag is ignored, since it changes constantly.
 const fn is_same(recorded: ServerState, now: ServerState) -> bool {
     match now {
         ServerState::Leads | ServerState::Follows => recorded.is_well(),

@@ -104,7 +104,7 @@ pub enum CannotStart {
     Algorithm(#[from] consensus::Mismatch),
 }
 
-/// Why there is no cluster yet, since when, and whether it was logged.
+/// Why this server has no cluster yet.
 struct BootstrapWait {
     reason: String,
     since: Instant,
@@ -121,7 +121,6 @@ pub struct Role {
     history: History,
     bootstrap: Bootstrap,
     next_poll: Instant,
-    /// Why there is no cluster yet.
     bootstrap_wait: Option<BootstrapWait>,
     reconciler: Reconciler,
     reports: Reports,
@@ -142,7 +141,7 @@ pub struct Role {
     operations: Vec<operate::Operation>,
     upgrade: upgrade::Upgrade,
     recovering: Option<recovery::PendingRecovery>,
-    /// When there was last a leader, since this process started.
+    /// When this process last knew a leader.
     last_led_at: Option<Instant>,
     /// Present while there is no leader.
     leaderless: Option<recovery::LeaderlessPeriod>,
@@ -303,7 +302,7 @@ impl Role {
         }
     }
 
-    /// Sets the time of day.
+    /// Sets the wall clock.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;
         self.reconciler.has_date_jumped = true;
@@ -395,7 +394,7 @@ impl Role {
     }
 }
 
-/// A node that has returned with another log is not that voter any more.
+/// Whether gossip lists a voter as alive. A node that has returned with another log is no longer that voter.
 fn alive(members: &[Member], voter: &Voter) -> bool {
     let has_log =
         |member| ServerTags::of(member).and_then(|tags| tags.engine).is_none_or(|engine| engine == voter.engine);

@@ -25,7 +25,7 @@ use uuid::Uuid;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A peer whose last report is older counts as absent.
 const ABSENT_AFTER: Duration = Duration::from_secs(3);
-/// How long a diverged server goes on, so that its disk and its peers learn of it.
+/// How long a diverged server keeps running, so that its disk and its peers learn of it.
 const EXIT_DELAY: Duration = Duration::from_millis(1500);
 /// Maximum number of peers whose reports are kept. A server that lags does not know all members.
 const PEERS_MAX: usize = 256;
@@ -88,7 +88,7 @@ impl Verifier {
         self.report_now();
     }
 
-    /// That of this server, or what a peer has reported last.
+    /// The integrity of this server's log, or the last one that a peer reported.
     pub(super) fn integrity_of(&self, server: EngineId) -> Option<Integrity> {
         if server == self.me { Some(self.integrity) } else { self.peers.get(&server).map(|peer| peer.report.integrity) }
     }

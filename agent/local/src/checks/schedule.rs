@@ -2,7 +2,7 @@
 //! their status, which belongs to `local`.
 //!
 //! A new check runs at once, but no more than [`STARTS_MAX`] runs begin in any [`START_WINDOW`], and no more than the
-//! limit of its lane are under way. The next run begins one interval after the last one ended, so that two runs of a
+//! limit of its pool are running. The next run begins one interval after the last one ended, so that two runs of a
 //! check never overlap. When a check is replaced, the new one waits until the old one's run is cancelled.
 
 use super::kind::Kind;
@@ -25,7 +25,7 @@ const BATCH_WINDOW: Duration = Duration::from_millis(25);
 /// other.
 const SCRIPTS_MAX: usize = 128;
 const SOCKETS_MAX: usize = 512;
-/// How soon a run is repeated that the agent lacked something for, unless the check's interval is shorter.
+/// Delay after a run for which the agent lacked a resource, unless the check's interval is shorter.
 const RESOURCE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often servers are asked for the checks that an alias of another node follows.
 const ALIAS_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,6 +79,7 @@ enum Phase {
     Running(Run),
     /// The run of an earlier check with this id is being cancelled.
     Blocked,
+    /// A TTL check, which expires at this time.
     AwaitingUpdate(Instant),
     /// A TTL check that has expired, until the next report; an alias.
     Idle,
@@ -90,6 +91,7 @@ struct Running {
     pool: usize,
 }
 
+/// Checks that share a limit on concurrent runs: those that use a socket, or those that start a process.
 #[derive(Debug, Default)]
 struct Pool {
     due: BTreeSet<(Instant, Arc<str>)>,
@@ -103,7 +105,7 @@ fn pool_of(kind: &Kind) -> usize {
 const POOL_LIMITS: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
 
 impl Checks {
-    /// Begins a check, replacing the one with the same key. `beat` is how long a TTL check may stay silent at first.
+    /// Begins a check, replacing the one with the same key. `beat` replaces the TTL until the first update.
     /// Returns the run that must be cancelled.
     pub fn begin(&mut self, now: Instant, key: &Arc<str>, spec: Arc<CheckSpec>, beat: Option<Duration>) -> Option<Run> {
         let stop = self.end(key);
@@ -184,7 +186,7 @@ impl Checks {
         }
     }
 
-    /// A TTL check was reported: its silence is counted from now.
+    /// A TTL check was reported: its TTL starts again.
     pub fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, runner)) = self.runners.get_key_value(key) else { return };
         let Kind::Ttl(ttl) = &runner.spec.kind else { return };
@@ -235,13 +237,13 @@ impl Checks {
         Some(Judged { key, status: Some(status), output: verdict.output })
     }
 
-    /// Whether a check is run from time to time.
+    /// Whether a check runs at an interval.
     pub fn is_run(&self, key: &str) -> bool {
         let runs = |runner: &Runner| matches!(runner.phase, Phase::Due(_) | Phase::Running(_) | Phase::Blocked);
         self.runners.get(key).is_some_and(runs)
     }
 
-    /// The check that this run is of.
+    /// The check to which a run belongs.
     pub fn key_of(&self, run: Run) -> Option<Arc<str>> {
         self.running.get(&run).map(|running| Arc::clone(&running.key))
     }
@@ -322,7 +324,7 @@ impl Checks {
         self.pools[pool].due.first().map(|(at, _)| *at)
     }
 
-    /// The lane with room whose first check is due earliest.
+    /// Of the pools below their limit, the one whose first check is due earliest.
     fn next_pool(&self) -> Option<usize> {
         (0..POOL_LIMITS.len())
             .filter(|pool| self.pools[*pool].running < POOL_LIMITS[*pool] && !self.pools[*pool].due.is_empty())

@@ -87,20 +87,20 @@ impl Sync {
             self.delayed_outputs.remove(&at);
             return false;
         }
-        // It decides whether the instance is retained.
+        // The catalog does not retain an instance that refuses connections, so it must learn of that at once.
         if is_refusal(&local_row.kind, &local_row.output) && !is_refusal(&remote_row.kind, &remote_row.output) {
             return true;
         }
         let interval = self.options.check_update_interval;
         match self.delayed_outputs.until.get(&at) {
             Some(until) => *until <= now,
-            // The first one is what people look for after a registration.
+            // The first output is not delayed, since people look for it after a registration.
             None if interval.is_zero() || remote_row.output.is_empty() => true,
             None => {
                 let delay = interval / 2 + rng.span(interval);
                 let delay = match local_row.status {
                     Status::Passing => delay,
-                    // The reason of a failure is looked for.
+                    // Operators need the reason of a failure soon.
                     _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * scale(self.members)),
                 };
                 self.delayed_outputs.insert(at, now + delay);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
 const COORDINATES_PER_SECOND: u64 = 64;
-/// The time between the dates at which they are sent (Consul's `CoordinateUpdatePeriod`).
+/// The time between the wall-clock times at which they are sent (Consul's `CoordinateUpdatePeriod`).
 const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
 impl Sync {
@@ -19,7 +19,8 @@ impl Sync {
     }
 
     /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
-    /// It ends at a round date, so that the writes of agents with accurate clocks share one append and one fsync.
+    /// It ends at a multiple of [`COORDINATE_PERIOD`] on the wall clock, so that the writes of agents with accurate
+    /// clocks share one append and one fsync.
     pub(super) fn coordinate_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
         let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
         let interval = self.options.coordinate_interval.max(fair);

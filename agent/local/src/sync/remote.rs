@@ -43,7 +43,7 @@ impl RemoteState {
         self.supports_ports || service.extension.ports.is_empty()
     }
 
-    /// A service as the catalog takes it. Without its named ports, the rest of it and its health are known all the same.
+    /// A service without its named ports if the feature level is too low for them, so that the rest is still synced.
     pub(super) fn supported_subset(&self, service: &Arc<Service>) -> Arc<Service> {
         if self.supports(service) {
             return Arc::clone(service);
@@ -211,7 +211,7 @@ pub(super) fn is_coordinate_outdated(local_row: &Coordinate, remote_row: Option<
     apart + adjusted > (origin / 4.0).max(NOISE_SECONDS) || local_row.error() < remote_row.error() / 2.0
 }
 
-/// Maximum error of a coordinate that counts as certain.
+/// Maximum error of a coordinate that is considered accurate.
 const CONFIDENT_ERROR_MAX: f64 = 0.5;
 /// Differences up to this many seconds may be noise.
 const NOISE_SECONDS: f64 = 0.0005;

@@ -23,6 +23,7 @@ impl Role {
     /// One pass of the leader's work.
     pub(super) fn run_leader_pass(&mut self, now: Instant) {
         let Some(replica) = &self.replica else { return };
+        // The store does not show the last pass yet, so the same commands would be proposed again.
         if replica.status().applied < self.last_proposed {
             self.next_pass = now + crate::server::replica::TICK;
             return;
@@ -90,7 +91,7 @@ impl Role {
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
         self.reconciler.unix_ms = unix_ms;
         let clock = || replica.log_time(now).and_then(|log_ms| clock_command(store, log_ms, unix_ms));
-        // Changes of status are dated by the clock, so it comes before them.
+        // Changes of status get their timestamps from this clock, so it is set first.
         let mut commands: Vec<Command> =
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
@@ -105,7 +106,7 @@ impl Role {
         commands
     }
 
-    /// Tells all servers how each of them is.
+    /// Writes the state of each server to the log, so that any server can report it without a leader.
     pub(super) fn report_server_states(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let commands = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
@@ -129,7 +130,7 @@ fn autopilot_command(store: &Store, configured: &Autopilot) -> Option<Command> {
     (unset && *configured != Autopilot::default()).then(command)
 }
 
-/// The time of day, if what the log says of it is far off: log time stands still between leaders.
+/// Corrects the log's wall clock if it is far off, as happens because log time stops while there is no leader.
 fn clock_command(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     let zero_ms = unix_ms.saturating_sub(log_ms);
     (store.clock().abs_diff(zero_ms) > CLOCK_SKEW_MAX_MS).then_some(Command::Clock(zero_ms))

@@ -23,7 +23,7 @@ impl Role {
         needed
     }
 
-    /// The other living voter whose log reaches furthest, as far as the leader knows. Gossip takes seconds to notice
+    /// The other live voter with the longest log, as far as the leader knows. Gossip takes seconds to notice
     /// a failure, so those that respond come first.
     pub(super) fn successor(&self, now: Instant) -> Option<EngineId> {
         let replica = self.replica.as_ref()?;

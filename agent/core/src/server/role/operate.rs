@@ -1,5 +1,5 @@
-//! Orders of an operator to the leader: to hand leadership over, to remove a server, or to finish an upgrade. An order
-//! is answered when it is done, was refused, or has timed out.
+//! An operator's requests to the leader: to transfer leadership, to remove a server, or to finish an upgrade. Each gets
+//! its response when it is done, was refused, or has timed out.
 //!
 //! A voter is never removed if the living ones would not be a majority without it. The leader never removes itself: it
 //! hands over first, and its successor removes it.
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// How often leadership is offered again to a voter that has not taken it.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
-/// An order under way.
+/// An operation in progress.
 pub(super) struct Operation {
     ticket: Ticket,
     goal: Goal,
@@ -35,7 +35,7 @@ enum Goal {
     Transfer(Option<EngineId>),
     /// All log stores that the configuration has of this node.
     Remove(Uuid),
-    /// That the other servers store this one's hold. Any server takes this order.
+    /// That the other servers store this one's hold. Any server accepts this request.
     Hold,
     /// The highest feature level.
     Finish,
@@ -147,7 +147,7 @@ impl Role {
             {
                 return Some(Answer::Done);
             }
-            // The call is repeated at the new leader, unless the server may have been removed already.
+            // The request is repeated at the new leader, unless the server may have been removed already.
             Goal::Remove(_) if !status.leading && operation.proposed => return Some(Answer::Unknown),
             Goal::Remove(_) if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
             Goal::Hold if self.is_hold_shared() => return Some(self.upgrade_answer(now)),

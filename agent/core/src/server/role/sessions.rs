@@ -1,5 +1,5 @@
-//! What a leader does for sessions: it draws their ids, as it draws those of prepared queries, and ends those that were
-//! not renewed.
+//! What a leader does for sessions: it generates their ids and those of prepared queries, and ends the sessions that
+//! were not renewed.
 
 use super::Role;
 use crate::effect::Effect;
@@ -11,7 +11,7 @@ use lictor_catalog::{Command, PreparedCommand, SessionCommand};
 const EXPIRIES_MAX: usize = 256;
 
 impl Role {
-    /// Draws the ids that a command needs before it is proposed, so that all servers apply the same ones.
+    /// Generates the ids that a command needs before it is proposed, so that all servers apply the same ones.
     pub(super) fn generate_ids(&mut self, command: &mut Command) {
         match command {
             Command::Session(SessionCommand::Create(session)) => session.id = self.rng.uuid(),

@@ -1,4 +1,4 @@
-//! When the feature level rises. A rise ends the way back to earlier releases, so it waits for a day or for the operator.
+//! When the feature level rises. A rise rules out a downgrade, so it waits for a day or for the operator.
 //!
 //! Neither that wait nor a hold can be in the log, which earlier releases must still read. Each server measures the time
 //! since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
@@ -14,7 +14,7 @@ use lictor_gossip::Member;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Levels up to this one rise without a delay, as their releases have raised them.
+/// Levels up to this one rise without a delay, as they did in the releases that introduced them.
 const UNDELAYED_LEVEL_MAX: u32 = 13;
 const DELAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -22,7 +22,7 @@ const DELAY: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Upgrade {
     /// The level that is held.
     hold: Option<u32>,
-    /// What the data directory says of that.
+    /// The value of `hold` on disk.
     stored_hold: Option<u32>,
     /// A delayed level that every server supports, and since when.
     offer: Option<(u32, Instant)>,
@@ -132,7 +132,7 @@ impl Role {
         servers
     }
 
-    /// The delayed level that will be reached, and when. A new cluster has no way back to keep.
+    /// The delayed level that will be reached, and when. A new cluster needs no downgrade, and does not wait.
     fn next_rise(&self) -> Option<(u32, Instant)> {
         let (level, since) = self.upgrade.offer?;
         match self.feature_level() {
@@ -169,7 +169,7 @@ fn hold_of(server: &Member) -> Option<u32> {
 }
 
 /// These levels rise once every living server supports them. Segments also wait for the others, since no earlier release
-/// can open them: stopping the last server for its upgrade must not end the way back.
+/// can open them: stopping the last server for its upgrade must not rule out a downgrade.
 pub(in crate::server) fn undelayed_level(
     members: &[Member],
     current: u32,
