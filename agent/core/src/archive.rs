@@ -19,7 +19,7 @@ use uuid::Uuid;
 pub const ARCHIVE_MAX: u64 = 4 << 30;
 /// Maximum size in bytes of `meta.json`, and of `SHA256SUMS`.
 const TEXT_MAX: u64 = 1 << 20;
-const PIECE: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
@@ -136,7 +136,7 @@ pub fn write(view: &View, source: Source, out: impl Write) -> io::Result<()> {
     let meta = serde_json::to_vec(&Manifest { meta: meta(view, size), source })?;
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let meta_sum = append(&mut tar, META, meta.len() as u64, meta.as_slice())?;
-    let state_sum = append(&mut tar, STATE, size, Chunks { chunks: store.chunks(), chunk: Vec::new(), read: 0 })?;
+    let state_sum = append(&mut tar, STATE, size, ChunkReader { chunks: store.chunks(), chunk: Vec::new(), read: 0 })?;
     let sums = format!("{}  {META}\n{}  {STATE}\n", hex(&meta_sum), hex(&state_sum));
     append(&mut tar, SUMS, sums.len() as u64, sums.as_bytes())?;
     tar.into_inner()?.finish()?.flush()
@@ -165,7 +165,7 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
     header.set_size(size);
     header.set_mode(0o600);
     header.set_cksum();
-    let mut content = Summed::new(content);
+    let mut content = HashingReader::new(content);
     tar.append(&header, &mut content)?;
     Ok(content.sum())
 }
@@ -189,7 +189,7 @@ pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unf
             META if meta.is_none() => meta = Some(text(&mut entry)?),
             SUMS if sums.is_none() => sums = Some(text(&mut entry)?.0),
             STATE if state.is_none() => {
-                let mut entry = Summed::new(entry);
+                let mut entry = HashingReader::new(entry);
                 let decoded = decode(&mut entry)?;
                 io::copy(&mut entry, &mut io::sink())?;
                 state = Some((decoded, entry.sum()));
@@ -219,7 +219,7 @@ pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unf
 
 fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
     let mut text = Vec::new();
-    let mut entry = Summed::new(entry.take(TEXT_MAX + 1));
+    let mut entry = HashingReader::new(entry.take(TEXT_MAX + 1));
     entry.read_to_end(&mut text)?;
     if text.len() as u64 > TEXT_MAX {
         return Err(Unfit::TooLarge);
@@ -230,22 +230,22 @@ fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
 /// Decodes lictor's own `state.bin`.
 pub fn read_state(entry: &mut dyn Read) -> Result<Restore, Unfit> {
     let mut restore = Restore::new();
-    let mut piece = vec![0; PIECE];
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        match entry.read(&mut piece)? {
+        match entry.read(&mut buffer)? {
             0 => return Ok(restore),
-            len => restore.feed(&piece[..len])?,
+            len => restore.feed(&buffer[..len])?,
         }
     }
 }
 
 /// Computes the checksum of what is read through it.
-struct Summed<R> {
+struct HashingReader<R> {
     inner: R,
     context: digest::Context,
 }
 
-impl<R> Summed<R> {
+impl<R> HashingReader<R> {
     fn new(inner: R) -> Self {
         Self { inner, context: digest::Context::new(&digest::SHA256) }
     }
@@ -255,7 +255,7 @@ impl<R> Summed<R> {
     }
 }
 
-impl<R: Read> Read for Summed<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let len = self.inner.read(into)?;
         self.context.update(&into[..len]);
@@ -264,13 +264,13 @@ impl<R: Read> Read for Summed<R> {
 }
 
 /// Chunks of a store as one stream.
-struct Chunks<I> {
+struct ChunkReader<I> {
     chunks: I,
     chunk: Vec<u8>,
     read: usize,
 }
 
-impl<I: Iterator<Item = Vec<u8>>> Read for Chunks<I> {
+impl<I: Iterator<Item = Vec<u8>>> Read for ChunkReader<I> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.read == self.chunk.len() {
             let Some(chunk) = self.chunks.next() else { return Ok(0) };

@@ -23,7 +23,7 @@ pub(super) struct Exposure {
     /// By proxy, for those that expose checks.
     listeners: BTreeMap<Key, ExposedChecks>,
     /// The checks for which no port was left. Each is logged once.
-    left_out: BTreeSet<Key>,
+    unassigned: BTreeSet<Key>,
     /// Whether a definition has changed since the checks were routed.
     pub(super) is_stale: bool,
 }
@@ -47,7 +47,7 @@ impl Exposure {
     }
 
     /// A service as readers see it. Listeners that a client has registered do not count.
-    pub(super) fn shown(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
+    pub(super) fn published(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
         let listeners = self.listeners.get(key);
         let Some(proxy) = self.proxies.get(key).filter(|proxy| proxy.exposed_checks.as_ref() != listeners) else {
             return Arc::clone(row);
@@ -70,12 +70,12 @@ impl Local {
         let exposing = proxies.iter().filter(|(key, proxy)| proxy.expose.checks || inheriting.contains(*key));
         let empty = ExposedChecks { agent_address: self.node.address.clone(), paths: Vec::new() };
         let mut listeners: BTreeMap<Key, _> = exposing.map(|(key, _)| (Arc::clone(key), empty.clone())).collect();
-        let wanted = self.exposable_checks(listeners.keys());
-        let ports = self.assign_check_ports(wanted.keys(), effects);
+        let exposable = self.exposable_checks(listeners.keys());
+        let ports = self.assign_check_ports(exposable.keys(), effects);
         for key in std::mem::take(&mut self.exposure.ports).keys().filter(|key| !ports.contains_key(*key)) {
             self.route(key, None);
         }
-        for (key, (proxy, target)) in wanted {
+        for (key, (proxy, target)) in exposable {
             let Some(&port) = ports.get(&key) else { continue };
             let host = self.services.get(&proxy).map_or("", |owned| &owned.row.address);
             self.route(&key, Some((port, target.through(host, port))));
@@ -136,7 +136,7 @@ impl Local {
             taken.extend(stored.values());
         }
         let mut free = range.clone().filter(|port| *range.start() != 0 && !taken.contains(port));
-        let logged = std::mem::take(&mut self.exposure.left_out);
+        let logged = std::mem::take(&mut self.exposure.unassigned);
         for check in new {
             if let Some(port) = free.next() {
                 ports.insert(check, port);
@@ -150,7 +150,7 @@ impl Local {
                     range.end()
                 )));
             }
-            self.exposure.left_out.insert(check);
+            self.exposure.unassigned.insert(check);
         }
         ports
     }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 const SUFFIX: &str = "-sidecar-proxy";
-const LISTENING: &str = "Connect Sidecar Listening";
+const LISTENER_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
@@ -94,7 +94,7 @@ impl ServiceSpec {
         }
         let unassigned = listening_address(&self.service);
         self.service.port = port;
-        for check in self.checks.iter_mut().filter(|check| check.name == LISTENING) {
+        for check in self.checks.iter_mut().filter(|check| check.name == LISTENER_CHECK_NAME) {
             if let Kind::Tcp(tcp) = &mut check.kind
                 && tcp.address == unassigned
             {
@@ -108,7 +108,7 @@ impl ServiceSpec {
 pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<CheckSpec>, SpecError> {
     let parent = sidecar.id.strip_suffix(SUFFIX).unwrap_or(&sidecar.id);
     let checks = json!({"Token": token, "Checks": [
-        {"Name": LISTENING, "TCP": listening_address(sidecar), "Interval": "10s"},
+        {"Name": LISTENER_CHECK_NAME, "TCP": listening_address(sidecar), "Interval": "10s"},
         {"Name": format!("Connect Sidecar Aliasing {parent}"), "AliasService": parent},
     ]});
     super::spec::inner_checks(&Object::of(&checks)?, sidecar)
@@ -155,9 +155,9 @@ impl Local {
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
         let taken: BTreeSet<u16> = others.iter().map(|service| service.port).collect();
         let stored = self.ports.stored.sidecars.get(&key).copied().filter(|port| !taken.contains(port));
-        let kept = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
+        let previous = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
         let is_reserved = |port: &u16| self.ports.reserved.as_ref().is_some_and(|reserved| reserved.contains(port));
-        let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port) && !is_reserved(port)));
+        let port = previous.or_else(|| range.clone().find(|port| !taken.contains(port) && !is_reserved(port)));
         sidecar.set_port(port.ok_or_else(|| Refused::NoSidecarPort(*range.start(), *range.end()))?);
         Ok(())
     }

@@ -306,7 +306,7 @@ impl Local {
         // An ID that was registered again in another case is gone.
         let services = self.published.services.publish(|id| {
             let (key, owned) = self.services.get_key_value(&id.folded())?;
-            (owned.row.id == *id).then(|| self.exposure.shown(key, &owned.row))
+            (owned.row.id == *id).then(|| self.exposure.published(key, &owned.row))
         });
         let check =
             |id: &CheckId| self.checks.get(&id.folded()).map(|owned| &owned.row).filter(|row| row.id == *id).cloned();

@@ -59,7 +59,8 @@ impl LogStore {
     fn migrate(&mut self) -> io::Result<bool> {
         // Left by an interrupted migration, or by a store that was moved away.
         let leftovers = self.options.directory.list();
-        let cleared = leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.clear_away(number)));
+        let cleared =
+            leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.remove_or_orphan(number)));
         if self.witness().record_unless_exhausted("remove", cleared)?.is_none() {
             return Ok(false);
         }

@@ -22,12 +22,12 @@ pub(super) struct Compaction {
     /// No peer needs the log records before this index.
     needed_from: u64,
     /// Bytes that were written since the last step.
-    behind: usize,
-    begun: Option<Begun>,
+    written_bytes: usize,
+    in_progress: Option<PartialSnapshot>,
     next: Option<(Snapshot, State)>,
 }
 
-struct Begun {
+struct PartialSnapshot {
     snapshot: Snapshot,
     rows: Pieces,
     count: u64,
@@ -36,7 +36,7 @@ struct Begun {
 impl Default for Compaction {
     /// For a store that was just opened, in whatever state it was left.
     fn default() -> Self {
-        Self { sweep: true, needed_from: 0, behind: 0, begun: None, next: None }
+        Self { sweep: true, needed_from: 0, written_bytes: 0, in_progress: None, next: None }
     }
 }
 
@@ -49,16 +49,16 @@ impl Compaction {
         self.needed_from = before;
         // A sweep would also remove the rows of a state that is being written. That state is followed by a sweep
         // anyway.
-        self.sweep |= self.begun.is_none();
+        self.sweep |= self.in_progress.is_none();
     }
 
     /// A batch was written.
-    pub(super) fn wrote(&mut self, bytes: usize) {
-        self.behind = self.behind.saturating_add(bytes);
+    pub(super) fn record_write(&mut self, bytes: usize) {
+        self.written_bytes = self.written_bytes.saturating_add(bytes);
     }
 
     /// A newer state was installed.
-    pub(super) fn overtaken(&mut self) {
+    pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 }
@@ -66,26 +66,26 @@ impl Compaction {
 impl LogStore {
     /// One step, in a transaction of its own. `false`: nothing is left to do.
     pub(super) fn step(&mut self) -> Result<bool, redb::Error> {
-        let bytes = STEP_BYTES.max(std::mem::take(&mut self.compaction.behind));
+        let bytes = STEP_BYTES.max(std::mem::take(&mut self.compaction.written_bytes));
         if self.compaction.sweep {
             self.compaction.sweep = self.sweep(bytes)?;
             return Ok(true);
         }
-        if let Some(mut begun) = self.compaction.begun.take() {
-            if self.write_rows(&mut begun, bytes)? {
-                self.compaction.begun = Some(begun);
+        if let Some(mut in_progress) = self.compaction.in_progress.take() {
+            if self.write_rows(&mut in_progress, bytes)? {
+                self.compaction.in_progress = Some(in_progress);
             } else {
                 self.compaction.sweep = true;
             }
             return Ok(true);
         }
         let Some((snapshot, state)) = self.compaction.next.take() else { return Ok(false) };
-        self.compaction.begun = Some(Begun { snapshot, rows: state.rows(), count: 0 });
+        self.compaction.in_progress = Some(PartialSnapshot { snapshot, rows: state.rows(), count: 0 });
         Ok(true)
     }
 
     /// Writes some rows; `false`: they were the last, and the new snapshot is valid.
-    fn write_rows(&self, begun: &mut Begun, budget: usize) -> Result<bool, redb::Error> {
+    fn write_rows(&self, in_progress: &mut PartialSnapshot, budget: usize) -> Result<bool, redb::Error> {
         let mut transaction = self.database().begin_write()?;
         transaction.set_durability(redb::Durability::Immediate)?;
         let mut bytes = 0;
@@ -93,10 +93,10 @@ impl LogStore {
         {
             let mut chunks = transaction.open_table(CHUNKS)?;
             while more && bytes < budget {
-                match begun.rows.next() {
+                match in_progress.rows.next() {
                     Some(row) => {
-                        put_chunk(&mut chunks, begun.snapshot.index.0, begun.count, &row)?;
-                        begun.count += 1;
+                        put_chunk(&mut chunks, in_progress.snapshot.index.0, in_progress.count, &row)?;
+                        in_progress.count += 1;
                         bytes += row.len();
                     }
                     None => more = false,
@@ -105,7 +105,7 @@ impl LogStore {
         }
         if !more {
             let mut meta = transaction.open_table(META)?;
-            put(&mut meta, row::SNAPSHOT, &record::encode_snapshot(&begun.snapshot, begun.count))?;
+            put(&mut meta, row::SNAPSHOT, &record::encode_snapshot(&in_progress.snapshot, in_progress.count))?;
         }
         transaction.commit()?;
         Ok(more)
@@ -130,8 +130,8 @@ impl LogStore {
 fn snapshot_index(transaction: &WriteTransaction) -> Result<u64, redb::Error> {
     let meta = transaction.open_table(META)?;
     let row = meta.get(row::SNAPSHOT)?;
-    let held = row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?));
-    Ok(held.map_or(0, |(snapshot, _)| snapshot.index.0))
+    let stored = row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?));
+    Ok(stored.map_or(0, |(snapshot, _)| snapshot.index.0))
 }
 
 /// Removes rows of other snapshots than the one at `index`, and log records below `before`.

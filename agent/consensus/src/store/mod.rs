@@ -222,8 +222,10 @@ impl Storage for LogStore {
         })?;
         for write in batch {
             match write {
-                Write::Append(records) => self.compaction.wrote(records.iter().map(|(_, record)| record.len()).sum()),
-                Write::Install(_) => self.compaction.overtaken(),
+                Write::Append(records) => {
+                    self.compaction.record_write(records.iter().map(|(_, record)| record.len()).sum())
+                }
+                Write::Install(_) => self.compaction.reset(),
                 Write::Compact(snapshot) => self.compaction.begin(snapshot.clone(), states[&snapshot.index.0].clone()),
                 Write::Forget(before) => self.compaction.forget(*before),
                 Write::UseSegments => self.migration_is_due = self.options.migrate,

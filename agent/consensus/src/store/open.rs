@@ -238,7 +238,7 @@ impl LogStore {
         let has_peers = recovered.snapshot.as_ref().is_none_or(|snapshot| snapshot.members.voters.len() > 1);
         let found = match &replayed {
             _ if is_reopened => Integrity::Intact,
-            Some(replayed) => self.judge_end(replayed, has_peers)?,
+            Some(replayed) => self.check_tail(replayed, has_peers)?,
             None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
         };
         self.load_integrity(found)?;

@@ -64,7 +64,7 @@ impl LogStore {
     }
 
     /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
-    pub(super) fn judge_end(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
+    pub(super) fn check_tail(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
         let &Replayed { discarded, file_length, reserved, .. } = replayed;
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
@@ -101,7 +101,7 @@ impl LogStore {
     }
 
     /// Makes room for a segment with this number. A file with unknown content is never removed.
-    pub(super) fn clear_away(&self, number: u64) -> io::Result<()> {
+    pub(super) fn remove_or_orphan(&self, number: u64) -> io::Result<()> {
         let directory = &self.options.directory;
         let is_blank = read(&*directory.open(number)?)?.iter().all(|byte| *byte == 0);
         if is_blank { directory.remove(number) } else { directory.orphan(number) }
@@ -120,7 +120,8 @@ impl LogStore {
         repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
         for number in leftovers {
             let is_covered = number < extents.last();
-            let removed = if is_covered { self.options.directory.remove(number) } else { self.clear_away(number) };
+            let removed =
+                if is_covered { self.options.directory.remove(number) } else { self.remove_or_orphan(number) };
             let removed = self.witness().record_unless_exhausted("remove", removed);
             removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }

@@ -7,25 +7,25 @@
 
 use uuid::Uuid;
 
-const LINEAGE: usize = 8;
-const GENERATION: usize = 10;
+const LINEAGE_END: usize = 8;
+const GENERATION_END: usize = 10;
 
 fn generation(cluster: Uuid) -> u16 {
     let bytes = cluster.as_bytes();
-    u16::from_be_bytes([bytes[LINEAGE], bytes[LINEAGE + 1]])
+    u16::from_be_bytes([bytes[LINEAGE_END], bytes[LINEAGE_END + 1]])
 }
 
-/// The id under which a recovered cluster goes on; `drawn` is random.
-pub fn next(cluster: Uuid, drawn: Uuid) -> Uuid {
-    let mut bytes = drawn.into_bytes();
-    bytes[..LINEAGE].copy_from_slice(&cluster.as_bytes()[..LINEAGE]);
-    bytes[LINEAGE..GENERATION].copy_from_slice(&generation(cluster).wrapping_add(1).to_be_bytes());
+/// The id under which a recovered cluster goes on; `random` is random.
+pub fn next(cluster: Uuid, random: Uuid) -> Uuid {
+    let mut bytes = random.into_bytes();
+    bytes[..LINEAGE_END].copy_from_slice(&cluster.as_bytes()[..LINEAGE_END]);
+    bytes[LINEAGE_END..GENERATION_END].copy_from_slice(&generation(cluster).wrapping_add(1).to_be_bytes());
     Uuid::from_bytes(bytes)
 }
 
 /// Whether `theirs` is a later generation of `ours`. Generations wrap around; half of them lie ahead.
 pub fn supersedes(theirs: Uuid, ours: Uuid) -> bool {
-    let same = theirs.as_bytes()[..LINEAGE] == ours.as_bytes()[..LINEAGE];
+    let same = theirs.as_bytes()[..LINEAGE_END] == ours.as_bytes()[..LINEAGE_END];
     same && (1..0x8000).contains(&generation(theirs).wrapping_sub(generation(ours)))
 }
 

@@ -5,7 +5,7 @@ use lictor_catalog::Store;
 use std::time::Duration;
 
 /// How far ahead the leader sets that time, so that its request arrives before any later entry.
-pub(super) const NOTICE: Duration = Duration::from_secs(1);
+pub(super) const LEAD_TIME: Duration = Duration::from_secs(1);
 /// How long after a request the log counts as idle, if no later entry has come.
 const IDLE_AFTER: Duration = Duration::from_millis(1500);
 

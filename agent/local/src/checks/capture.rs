@@ -24,26 +24,26 @@ impl Captured {
 /// Collects output of any length in bounded space.
 #[derive(Clone, Debug)]
 pub struct Tail {
-    kept: VecDeque<u8>,
+    buffer: VecDeque<u8>,
     size_max: usize,
     total: u64,
 }
 
 impl Tail {
     pub fn new(size_max: usize) -> Self {
-        Self { kept: VecDeque::new(), size_max, total: 0 }
+        Self { buffer: VecDeque::new(), size_max, total: 0 }
     }
 
     pub fn push(&mut self, bytes: &[u8]) {
         self.total = self.total.saturating_add(bytes.len() as u64);
         let fresh = &bytes[bytes.len().saturating_sub(self.size_max)..];
-        let room = self.size_max - fresh.len();
-        self.kept.drain(..self.kept.len().saturating_sub(room));
-        self.kept.extend(fresh);
+        let old_bytes_max = self.size_max - fresh.len();
+        self.buffer.drain(..self.buffer.len().saturating_sub(old_bytes_max));
+        self.buffer.extend(fresh);
     }
 
     pub fn finish(self) -> Captured {
-        Captured { tail: self.kept.into(), total: self.total }
+        Captured { tail: self.buffer.into(), total: self.total }
     }
 }
 
@@ -52,8 +52,8 @@ pub fn head(text: &str, size_max: usize) -> String {
     if text.len() <= size_max {
         return text.to_owned();
     }
-    let kept = &text[..text.floor_char_boundary(size_max)];
-    format!("{kept} ... (captured {size_max} of {} bytes)", text.len())
+    let prefix = &text[..text.floor_char_boundary(size_max)];
+    format!("{prefix} ... (captured {size_max} of {} bytes)", text.len())
 }
 
 #[cfg(test)]
@@ -76,11 +76,11 @@ mod tests {
 
         #[test]
         fn the_head_never_splits_a_character(text in ".{0,40}", size_max in 0usize..40) {
-            let kept = head(&text, size_max);
+            let prefix = head(&text, size_max);
             if text.len() <= size_max {
-                prop_assert_eq!(kept, text);
+                prop_assert_eq!(prefix, text);
             } else {
-                let (start, end) = kept.rsplit_once(" ... (captured ").expect("says what was cut");
+                let (start, end) = prefix.rsplit_once(" ... (captured ").expect("says what was cut");
                 prop_assert!(text.starts_with(start) && start.len() <= size_max);
                 prop_assert_eq!(end, format!("{} of {} bytes)", size_max, text.len()));
             }

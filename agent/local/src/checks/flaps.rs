@@ -8,9 +8,9 @@ use lictor_catalog::Status;
 use std::time::Duration;
 
 /// Penalty from which on a check is flapping.
-const FLAPPING: f64 = 2.5;
+const FLAPPING_THRESHOLD: f64 = 2.5;
 /// Penalty below which it is steady again.
-const STEADY: f64 = 1.0;
+const STEADY_THRESHOLD: f64 = 1.0;
 /// So a check is steady at most two half-lives after its last change.
 const PENALTY_MAX: f64 = 4.0;
 
@@ -33,8 +33,8 @@ impl Flaps {
         if self.last.replace(status).is_some_and(|last| last != status) {
             self.penalty = (self.penalty + 1.0).min(PENALTY_MAX);
         }
-        self.flapping = self.penalty >= if self.flapping { STEADY } else { FLAPPING };
-        self.worst = if self.penalty >= STEADY { self.worst.max(status) } else { status };
+        self.flapping = self.penalty >= if self.flapping { STEADY_THRESHOLD } else { FLAPPING_THRESHOLD };
+        self.worst = if self.penalty >= STEADY_THRESHOLD { self.worst.max(status) } else { status };
         self.flapping.then_some(self.worst)
     }
 }

@@ -244,9 +244,9 @@ impl Kind {
                 Outcome::Followed { status, output } => {
                     Verdict { certain: true, ..Verdict::of(*status, output.clone()) }
                 }
-                other => Verdict::misfit(other),
+                other => Verdict::unexpected(other),
             }),
-            Self::Ttl(_) => Some(Verdict::misfit(outcome)),
+            Self::Ttl(_) => Some(Verdict::unexpected(outcome)),
         }
     }
 }
@@ -257,7 +257,7 @@ pub(super) fn grpc_target(target: &str) -> (&str, &str) {
 }
 
 fn connected(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
-    if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::misfit(outcome) }
+    if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::unexpected(outcome) }
 }
 
 /// `Header`: a map of lists; a single string is read as a list of one.

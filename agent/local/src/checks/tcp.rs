@@ -27,7 +27,7 @@ impl TcpCheck {
             Outcome::Connected => {
                 Verdict::of(Status::Passing, format!("TCP connect {}: Success", without_credentials(&self.address)))
             }
-            other => Verdict::misfit(other),
+            other => Verdict::unexpected(other),
         }
     }
 }

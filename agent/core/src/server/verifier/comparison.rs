@@ -7,7 +7,7 @@
 use super::{PeerState, Verifier, voters};
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::Replica;
-use crate::server::sampler::NOTICE;
+use crate::server::sampler::LEAD_TIME;
 use crate::server::voters::keeps_quorum;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
@@ -43,7 +43,7 @@ impl Schedule {
 impl Verifier {
     /// On the leader: requests the next digest if it is due.
     pub(super) fn schedule_digest(&mut self, replica: &mut Replica, now: Instant) {
-        let Some(time_ms) = replica.log_time(now + NOTICE).filter(|_| !self.peers.is_empty()) else { return };
+        let Some(time_ms) = replica.log_time(now + LEAD_TIME).filter(|_| !self.peers.is_empty()) else { return };
         let mut present = self.peers.keys().filter_map(|peer| self.present(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
         let has_changed = self.digest.is_none_or(|digest| digest.index != replica.store().index());
