@@ -264,9 +264,9 @@ impl Owned {
         // A cancelled run is followed by another, unless its check is gone.
         if service.is_none() || *outcome != Outcome::Stopped {
             let ended: Vec<_> = self.awaited_runs.extract_if(.., |(_, awaited)| *awaited == check).collect();
-            ended
-                .into_iter()
-                .for_each(|(ticket, _)| self.respond_after_sync(now, ticket, service.clone().unwrap_or_default()));
+            for (ticket, _) in ended {
+                self.respond_after_sync(now, ticket, service.clone().unwrap_or_default());
+            }
         }
     }
 

@@ -36,7 +36,7 @@ pub struct ReplicaReport {
     pub(crate) from: EngineId,
     /// Random, and new with each start and each loss of records.
     pub(crate) nonce: u64,
-    /// The receiver's nonce, which shows that the report was made after those.
+    /// The receiver's nonce, which proves that this report is newer than the receiver's last start or loss.
     pub(crate) echo: Option<u64>,
     pub(crate) integrity: Integrity,
     pub(crate) end: LogEnd,

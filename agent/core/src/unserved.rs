@@ -1,8 +1,8 @@
-//! The reason that travels with a call which no server served.
+//! The error of a request that no server executed.
 
 use serde::{Deserialize, Serialize};
 
-/// Why a server did not serve a call. It surely had no effect.
+/// Why a server did not execute a request. The request had no effect, so it is safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Unserved {
     #[error("No cluster leader")]

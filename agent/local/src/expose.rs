@@ -36,8 +36,12 @@ impl Exposure {
     /// Notes the definition of a service, or its removal.
     pub(super) fn define(&mut self, key: &Key, service: Option<&Service>) {
         match service.filter(|service| service.kind == ServiceKind::ConnectProxy).and_then(Proxy::of) {
-            Some(proxy) => _ = self.proxies.insert(Arc::clone(key), proxy),
-            None => _ = self.proxies.remove(key),
+            Some(proxy) => {
+                self.proxies.insert(Arc::clone(key), proxy);
+            }
+            None => {
+                self.proxies.remove(key);
+            }
         }
         self.is_stale = true;
     }
@@ -46,7 +50,7 @@ impl Exposure {
         self.is_stale |= if is_enabled { self.inheriting.insert(proxy) } else { self.inheriting.remove(&proxy) };
     }
 
-    /// A service as readers see it. Listeners that a client has registered do not count.
+    /// A service as readers see it. Listeners that a client has registered are ignored.
     pub(super) fn published(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
         let listeners = self.listeners.get(key);
         let Some(proxy) = self.proxies.get(key).filter(|proxy| proxy.exposed_checks.as_ref() != listeners) else {
@@ -128,7 +132,9 @@ impl Local {
         let mut new = Vec::new();
         for check in checks.cloned() {
             match self.exposure.ports.get(&check).or_else(|| stored.get(&check)) {
-                Some(&port) if range.contains(&port) && taken.insert(port) => _ = ports.insert(check, port),
+                Some(&port) if range.contains(&port) && taken.insert(port) => {
+                    ports.insert(check, port);
+                }
                 _ => new.push(check),
             }
         }

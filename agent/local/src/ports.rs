@@ -22,12 +22,12 @@ impl Default for PortRanges {
     }
 }
 
-/// What no other record holds.
+/// The assignments that are not part of any other record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AssignedPorts {
-    /// Those of sidecars in files.
+    /// The ports of sidecars that configuration files define.
     pub(super) sidecars: BTreeMap<Key, u16>,
-    /// Those of exposed checks.
+    /// The ports of exposed checks.
     pub(super) checks: BTreeMap<Key, u16>,
     /// The proxies that have `Expose.Checks` from central defaults.
     pub(super) inheriting: BTreeSet<Key>,
@@ -38,7 +38,7 @@ pub(super) struct Ports {
     pub(super) ranges: PortRanges,
     /// As last written.
     pub(super) stored: AssignedPorts,
-    /// Those of all stored sidecars, until the records are restored.
+    /// The ports of all persisted sidecars. `None` once the records are restored.
     pub(super) reserved: Option<BTreeSet<u16>>,
 }
 
@@ -54,7 +54,9 @@ impl Local {
         let own = record_key().name();
         for (_, content) in records.iter().filter(|(name, _)| *name == own || super::sidecar::is_record(name)) {
             match Record::decode(content) {
-                Ok(Record::Service { service, .. }) => _ = reserved.insert(service.port),
+                Ok(Record::Service { service, .. }) => {
+                    reserved.insert(service.port);
+                }
                 Ok(Record::Ports(ports)) => stored = ports,
                 _ => {}
             }

@@ -43,7 +43,7 @@ impl Local {
                 for key in self.sidecar_of(&key).into_iter().chain([key]) {
                     writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
                     for check in self.checks_expected_of(&key) {
-                        writes.extend(check_removal(check));
+                        writes.extend(check_removal(&check));
                     }
                 }
                 Ok(ChangePlan::Writes(writes))
@@ -94,10 +94,9 @@ impl Local {
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));
         }
-        dropped
-            .iter()
-            .filter(|check| !self.is_maintenance(check))
-            .for_each(|check| writes.extend(check_removal(check)));
+        for check in dropped.iter().filter(|check| !self.is_maintenance(check)) {
+            writes.extend(check_removal(check));
+        }
         Ok(ChangePlan::Writes(writes))
     }
 

@@ -70,7 +70,7 @@ impl LogStore {
         let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
         let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER as u64;
-        // One invalid frame counts as torn, as it would after a power failure, when the watermark lags.
+        // One invalid frame is treated as torn, as it would after a power failure, when the watermark lags.
         let is_ahead =
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
         let what = if file_length < reserved && !ends_in_zeros {
@@ -114,7 +114,9 @@ impl LogStore {
             // The rest of a torn frame must not end up between later ones.
             file.write(extents.active.length, &vec![0; discarded])?;
             // After a failed sync the kernel may show a frame that it will never write.
-            tail.iter().try_for_each(|(offset, frame)| file.write(*offset, frame))?;
+            if let Some((offset, frame)) = &tail {
+                file.write(*offset, frame)?;
+            }
             file.sync_data()
         };
         repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;

@@ -1,8 +1,8 @@
 //! Generations of one cluster. A cluster that has lost its majority for good goes on under another id, by which servers
 //! of the earlier generation recognise that they were given up.
 //!
-//! A cluster id begins random. Its first eight bytes are the lineage, the next two the generation; the rest is drawn
-//! anew with each generation, so that two recoveries on two sides of a partition are two clusters and never take each
+//! A cluster id begins random. Its first eight bytes are the lineage, the next two the generation; the rest is
+//! generated anew with each generation, so that two recoveries on two sides of a partition are two clusters and never take each
 //! other's messages.
 
 use uuid::Uuid;

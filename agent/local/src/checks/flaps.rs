@@ -7,7 +7,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::Status;
 use std::time::Duration;
 
-/// Penalty from which on a check is flapping.
+/// Penalty at which a check starts flapping.
 const FLAPPING_THRESHOLD: f64 = 2.5;
 /// Penalty below which it is steady again.
 const STEADY_THRESHOLD: f64 = 1.0;
@@ -26,7 +26,7 @@ pub struct Flaps {
 }
 
 impl Flaps {
-    /// Counts a result. Returns the worst status of late if the check is flapping.
+    /// Counts a result. Returns the worst recent status if the check is flapping.
     pub fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
         self.penalty *= (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2();
         self.at = now;

@@ -55,7 +55,7 @@ pub enum Probe {
         node: String,
         /// Empty for the node alone.
         service: String,
-        /// The token of the check, by which it sees them.
+        /// The token with which they are read.
         token: Secret,
     },
     Udp {
@@ -93,8 +93,8 @@ pub enum Outcome {
     TimedOut { output: Captured },
     /// The probe could not be made, or failed. The text has the reason.
     Failed(String),
-    /// The agent lacked something for the probe, such as open files or processes; that says nothing about what is
-    /// checked.
+    /// The agent lacked a resource for the probe, such as file descriptors or processes. That says nothing about the
+    /// target.
     Lacking(String),
     /// The checks that an alias follows have this status.
     Followed { status: Status, output: String },

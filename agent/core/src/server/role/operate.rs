@@ -123,7 +123,7 @@ impl Role {
         self.operations.push(Operation { ticket, goal, deadline: now + TIMEOUT, next_try: now, proposed: false });
     }
 
-    /// Continues every operation, and answers those that are done.
+    /// Advances every operation, and answers those that are done.
     pub(super) fn advance_operations(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for mut operation in std::mem::take(&mut self.operations) {
             match self.advance_operation(&mut operation, now, effects) {
