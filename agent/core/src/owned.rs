@@ -232,7 +232,8 @@ impl Owned {
         }
     }
 
-    /// Delays the response to a successful request until the catalog has the changes of `service`, if it may get them soon.
+    /// Delays the response to a successful request until the catalog has the changes of `service`, if it may get them
+    /// soon.
     fn respond_after_sync(&mut self, now: Instant, ticket: Ticket, service: Key) {
         let expires = match self.servers {
             ServerReachability::Unknown(expires) => expires,

@@ -40,7 +40,8 @@ impl Paxos {
         self.instance = Instance::acceptor(&self.configuration, self.me, &mut self.log);
     }
 
-    /// Whether to process a message of this ballot. A higher one is promised if `free`, that is, if no lease forbids it.
+    /// Whether to process a message of this ballot. A higher one is promised if `free`, that is, if no lease forbids
+    /// it.
     fn accepts_proposer(&mut self, ballot: Ballot, free: bool) -> bool {
         if ballot > self.log.vote.promised && free {
             self.follow(ballot);

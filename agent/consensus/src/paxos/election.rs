@@ -14,8 +14,8 @@ use super::proposer::Proposer;
 use crate::Peer;
 use std::collections::BTreeMap;
 
-/// Number of decided entries that a server may lack when it campaigns. With more, it learns them first, and one that has
-/// them is elected meanwhile if it can be.
+/// Number of decided entries that a server may lack when it campaigns. With more, it learns them first, and one that
+/// has them is elected meanwhile if it can be.
 const LAG_MAX: u64 = 1024;
 /// Number of election timeouts for which the others wait for a candidate that writes its ballot.
 const WRITING_TIMEOUTS_MAX: u64 = 4;

@@ -1,7 +1,7 @@
 //! Sequence Paxos among the voters of one configuration, by the `omnipaxos` crate (`=0.2.4`), in lictor's own terms.
 //!
-//! The crate expects links that neither repeat nor reorder, and small, dense ids; the comments say how each is ensured. An
-//! instance holds nothing but what a crash would take, so it can be replaced at any time.
+//! The crate expects links that neither repeat nor reorder, and small, dense ids; the comments say how each is ensured.
+//! An instance holds nothing but what a crash would take, so it can be replaced at any time.
 
 use super::codec::{Ballot, Body, Configuration, Entry, Header, Sequence, Suffix};
 use super::log::{Log, pieces};

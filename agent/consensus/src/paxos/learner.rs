@@ -103,7 +103,8 @@ impl Paxos {
         }
     }
 
-    /// Asks a peer to continue from the end of this server's log: by phase 1 if it proposes to this server, else by learning.
+    /// Asks a peer to continue from the end of this server's log: by phase 1 if it proposes to this server, else by
+    /// learning.
     fn request_catch_up(&mut self, peer: Peer, header: Header) {
         let proposes = (header.configuration, header.ballot) == (self.configuration.since, self.log.vote.promised)
             && self.configuration.owner(header.ballot) == Some(peer)

@@ -166,8 +166,8 @@ impl Paxos {
     }
 
     /// Learns what a majority has accepted. The crate counts the proposer's own vote at once, so it gets the other
-    /// votes only for entries that are on this server's disk. That lets entries be sent before they are written, so that
-    /// all disks work in parallel.
+    /// votes only for entries that are on this server's disk. That lets entries be sent before they are written, so
+    /// that all disks work in parallel.
     fn count_votes(&mut self) {
         let Some(proposer) = &self.proposer else { return };
         let voted = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.accepted));

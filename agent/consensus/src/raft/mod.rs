@@ -1,7 +1,7 @@
 //! Raft as an [`Engine`]: an adapter of the `raft` crate (`=0.7.0`).
 //!
-//! It keeps the effects of a turn in a safe order, and guards against pitfalls of that crate, each described where it is
-//! handled. It reads no clock (ticks come in) and uses only its own RNG: after each call it overwrites the election
+//! It keeps the effects of a turn in a safe order, and guards against pitfalls of that crate, each described where it
+//! is handled. It reads no clock (ticks come in) and uses only its own RNG: after each call it overwrites the election
 //! timeout, which the crate takes from the thread's RNG, so that a seed replays a run.
 
 pub mod codec;

@@ -2,8 +2,8 @@
 //! of the earlier generation recognise that they were given up.
 //!
 //! A cluster id begins random. Its first eight bytes are the lineage, the next two the generation; the rest is
-//! generated anew with each generation, so that two recoveries on two sides of a partition are two clusters and never take each
-//! other's messages.
+//! generated anew with each generation, so that two recoveries on two sides of a partition are two clusters and never
+//! take each other's messages.
 
 use uuid::Uuid;
 

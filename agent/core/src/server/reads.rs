@@ -21,8 +21,8 @@ pub(super) struct Reads {
     pub(super) next_request_id: u64,
     /// Waiting for the next read-index request.
     pub(super) queued: Vec<Ticket>,
-    /// By request id, with the tick of the request. A request may never be answered: its tickets are then sent with a later
-    /// one.
+    /// By request id, with the tick of the request. A request may never be answered: its tickets are then sent with a
+    /// later one.
     pub(super) in_flight: BTreeMap<u64, (u64, Vec<Ticket>)>,
 }
 
@@ -102,24 +102,28 @@ mod tests {
     }
 
     /// The leader sends a message. Returns up to when nothing is missing.
-    fn hear(catch_up: &mut CatchUp, ms: u64, applied: u64, told: u64) -> Option<Instant> {
-        catch_up.hear(at(ms));
+    fn record_contact(catch_up: &mut CatchUp, ms: u64, applied: u64, told: u64) -> Option<Instant> {
+        catch_up.record_contact(at(ms));
         catch_up.observe(&Status { epoch: 3, applied: Index(applied), told: Index(told), ..Status::default() })
     }
 
     #[test]
     fn a_follower_is_as_old_as_what_it_was_told_of_and_has_not_applied() {
         let mut follower = CatchUp::default();
-        assert_eq!(hear(&mut follower, 100, 4, 5), None, "it has asked nothing yet");
+        assert_eq!(record_contact(&mut follower, 100, 4, 5), None, "it has asked nothing yet");
         follower.first = Some((1, at(110)));
         follower.target = Some(Index(5));
-        assert_eq!(hear(&mut follower, 200, 4, 5), None);
-        assert_eq!(hear(&mut follower, 300, 5, 5), Some(at(110)), "caught up with what there was when it asked");
-        assert_eq!(hear(&mut follower, 400, 5, 5), Some(at(400)));
-        assert_eq!(hear(&mut follower, 500, 5, 9), None, "heard, but something is missing");
-        assert_eq!(hear(&mut follower, 600, 8, 12), None);
-        assert_eq!(hear(&mut follower, 700, 9, 12), Some(at(500)), "what it was told of at 500 ms is there");
-        assert_eq!(hear(&mut follower, 1_100, 12, 12), None, "after a silence it asks again");
-        assert_eq!(hear(&mut follower, 1_200, 12, 12), None);
+        assert_eq!(record_contact(&mut follower, 200, 4, 5), None);
+        assert_eq!(
+            record_contact(&mut follower, 300, 5, 5),
+            Some(at(110)),
+            "caught up with what there was when it asked"
+        );
+        assert_eq!(record_contact(&mut follower, 400, 5, 5), Some(at(400)));
+        assert_eq!(record_contact(&mut follower, 500, 5, 9), None, "heard, but something is missing");
+        assert_eq!(record_contact(&mut follower, 600, 8, 12), None);
+        assert_eq!(record_contact(&mut follower, 700, 9, 12), Some(at(500)), "what it was told of at 500 ms is there");
+        assert_eq!(record_contact(&mut follower, 1_100, 12, 12), None, "after a silence it asks again");
+        assert_eq!(record_contact(&mut follower, 1_200, 12, 12), None);
     }
 }

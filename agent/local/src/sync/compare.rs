@@ -19,8 +19,8 @@ const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
 
 impl Sync {
-    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
-    /// match, or if it has to wait for the next full sync.
+    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None`
+    /// if they match, or if it has to wait for the next full sync.
     pub(super) fn next_write(
         &mut self,
         now: Instant,

@@ -65,8 +65,8 @@ impl Sync {
         self.advance(now, local, rng, effects);
     }
 
-    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
-    /// their own tokens, and trusts those writes instead of its empty reads.
+    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services
+    /// with their own tokens, and trusts those writes instead of its empty reads.
     pub(super) fn is_blind(&self, remote: &RemoteState) -> bool {
         remote.node.is_none() && self.denied.contains_key(&Unit::Node)
     }

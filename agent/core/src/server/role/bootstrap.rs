@@ -7,7 +7,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_consensus::bootstrap::{Candidate, Message as BootstrapMessage, Output};
 use lictor_consensus::store::Recovered;
-use lictor_consensus::{self as consensus, Algorithm, Members, Write};
+use lictor_consensus::{Algorithm, Members, Write};
 use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 use uuid::Uuid;
@@ -90,7 +90,8 @@ impl Role {
         }
     }
 
-    /// Begins to take part in a cluster: as one of its first members, or, without members, as one that waits to be added.
+    /// Begins to take part in a cluster: as one of its first members, or, without members, as one that waits to be
+    /// added.
     pub(super) fn enter_cluster(
         &mut self,
         cluster: Uuid,

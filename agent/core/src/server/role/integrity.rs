@@ -59,7 +59,8 @@ impl Role {
         }
     }
 
-    /// Must run after the replica's turn, so that the entries that confirm a log reach the disk before the confirmation.
+    /// Must run after the replica's turn, so that the entries that confirm a log reach the disk before the
+    /// confirmation.
     pub(super) fn verify(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let (Some(replica), Some(cluster)) = (&mut self.replica, self.cluster) else { return Ok(()) };
         let before = self.verifier.integrity();
