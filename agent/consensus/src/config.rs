@@ -7,13 +7,13 @@ pub(super) const ELECTION_TICKS: u32 = 10;
 /// Maximum of [`Config::multiplier`].
 const MULTIPLIER_MAX: u32 = 100;
 /// Maximum number of read-index requests that wait on a leader.
-pub(super) const ASKS_MAX: usize = 4096;
+pub(super) const READ_INDEXES_MAX: usize = 4096;
 /// Maximum number of servers in one configuration.
 pub(super) const MEMBERS_MAX: usize = 256;
 /// Maximum size of the entries that wait for a follower's disk. Beyond it further ones are dropped, and the leader sends
 /// them again.
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of what one turn hands out.
+/// Maximum size of what one turn returns to be applied.
 pub(super) const TURN_BYTES_MAX: usize = 4 << 20;
 
 /// How an engine is set up.

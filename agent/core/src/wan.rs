@@ -32,7 +32,7 @@ const DATACENTERS_MAX: usize = 256;
 /// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
 const OWN_JOIN: Ticket = Ticket::MAX;
 const JOIN_INTERVAL: Duration = Duration::from_secs(30);
-const LOG: &str = "lictor_core::agent";
+const LOG_TARGET: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
 pub fn has_pool(member: &Member) -> bool {
@@ -104,9 +104,9 @@ impl WanPool {
         self.next_join = Some(now);
     }
 
-    /// Returns whether there was one.
-    fn forget(&mut self, is_meant: impl Fn(&Member) -> bool) -> bool {
-        let count = self.remembered.extract_if(.., |server| is_meant(server)).count();
+    /// Removes the remembered servers that match. Returns whether there were any.
+    fn forget(&mut self, matches: impl Fn(&Member) -> bool) -> bool {
+        let count = self.remembered.extract_if(.., |server| matches(server)).count();
         self.is_outdated |= count > 0;
         count > 0
     }
@@ -162,7 +162,9 @@ impl WanPool {
     fn datacenters(&self) -> String {
         let mut are_live = BTreeMap::<&str, bool>::new();
         for server in self.view.remote_servers(&self.facts.config.datacenter) {
-            server.tags.get("dc").into_iter().for_each(|name| *are_live.entry(name).or_default() |= server.is_live());
+            if let Some(name) = server.tags.get("dc") {
+                *are_live.entry(name).or_default() |= server.is_live();
+            }
         }
         let mut names = Vec::from_iter(are_live.keys().copied());
         names.sort_by_key(|name| are_live[name]);
@@ -207,7 +209,7 @@ impl WanPool {
                 Output::Event(MemberEvent::Reaped(server))
                     if server.status == MemberStatus::Dead && self.is_remote(&server) =>
                 {
-                    tracing::info!(target: LOG, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
+                    tracing::info!(target: LOG_TARGET, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
                     self.remembered.push(server);
                     changed = true;
                 }
@@ -236,7 +238,7 @@ impl WanPool {
 
     fn members(&mut self) -> Arc<[Member]> {
         let mut members = self.gossip.members();
-        // A live server has told which others its datacenter has.
+        // Once a server of a datacenter is live, gossip knows all its others.
         self.forget(|server| {
             let is_neighbour = |known: &Member| known.is_live() && known.tags.get("dc") == server.tags.get("dc");
             members.iter().any(|known| known.name == server.name || is_neighbour(known))
@@ -274,16 +276,16 @@ impl WanPool {
             Output::Event(MemberEvent::Left(member)) => ("left", member),
             Output::Event(MemberEvent::Failed(member)) => ("failed", member),
             Output::JoinWaits { to, reason, .. } => {
-                return tracing::warn!(target: LOG, "{to} does not admit this server to the WAN yet: {reason}");
+                return tracing::warn!(target: LOG_TARGET, "{to} does not admit this server to the WAN yet: {reason}");
             }
             Output::Conflict { name, first, second } => {
-                return tracing::warn!(target: LOG, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
+                return tracing::warn!(target: LOG_TARGET, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
             }
             _ => return,
         };
         // The LAN reports this datacenter's servers.
         if self.is_remote(&member) {
-            tracing::info!(target: LOG, "WAN member {} at {} {word}", member.name, member.address);
+            tracing::info!(target: LOG_TARGET, "WAN member {} at {} {word}", member.name, member.address);
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Exposure {
     /// By proxy, for those that expose checks.
     listeners: BTreeMap<Key, ExposedChecks>,
     /// The checks for which no port was left. Each is logged once.
-    left_out: BTreeSet<Key>,
+    unassigned: BTreeSet<Key>,
     /// Whether a definition has changed since the checks were routed.
     pub(super) is_stale: bool,
 }
@@ -36,8 +36,12 @@ impl Exposure {
     /// Notes the definition of a service, or its removal.
     pub(super) fn define(&mut self, key: &Key, service: Option<&Service>) {
         match service.filter(|service| service.kind == ServiceKind::ConnectProxy).and_then(Proxy::of) {
-            Some(proxy) => _ = self.proxies.insert(Arc::clone(key), proxy),
-            None => _ = self.proxies.remove(key),
+            Some(proxy) => {
+                self.proxies.insert(Arc::clone(key), proxy);
+            }
+            None => {
+                self.proxies.remove(key);
+            }
         }
         self.is_stale = true;
     }
@@ -46,8 +50,8 @@ impl Exposure {
         self.is_stale |= if is_enabled { self.inheriting.insert(proxy) } else { self.inheriting.remove(&proxy) };
     }
 
-    /// A service as readers see it. Listeners that a client has registered do not count.
-    pub(super) fn shown(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
+    /// A service as readers see it. Listeners that a client has registered are ignored.
+    pub(super) fn published(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
         let listeners = self.listeners.get(key);
         let Some(proxy) = self.proxies.get(key).filter(|proxy| proxy.exposed_checks.as_ref() != listeners) else {
             return Arc::clone(row);
@@ -70,12 +74,12 @@ impl Local {
         let exposing = proxies.iter().filter(|(key, proxy)| proxy.expose.checks || inheriting.contains(*key));
         let empty = ExposedChecks { agent_address: self.node.address.clone(), paths: Vec::new() };
         let mut listeners: BTreeMap<Key, _> = exposing.map(|(key, _)| (Arc::clone(key), empty.clone())).collect();
-        let wanted = self.exposable_checks(listeners.keys());
-        let ports = self.assign_check_ports(wanted.keys(), effects);
+        let exposable = self.exposable_checks(listeners.keys());
+        let ports = self.assign_check_ports(exposable.keys(), effects);
         for key in std::mem::take(&mut self.exposure.ports).keys().filter(|key| !ports.contains_key(*key)) {
             self.route(key, None);
         }
-        for (key, (proxy, target)) in wanted {
+        for (key, (proxy, target)) in exposable {
             let Some(&port) = ports.get(&key) else { continue };
             let host = self.services.get(&proxy).map_or("", |owned| &owned.row.address);
             self.route(&key, Some((port, target.through(host, port))));
@@ -85,7 +89,9 @@ impl Local {
         if listeners != self.exposure.listeners {
             let proxies = listeners.keys().chain(self.exposure.listeners.keys());
             let ids: Vec<_> = proxies.filter_map(|key| Some(self.services.get(key)?.row.id.clone())).collect();
-            ids.iter().for_each(|id| self.republish_service(id));
+            for id in &ids {
+                self.republish_service(id);
+            }
             self.exposure.listeners = listeners;
         }
         self.store_ports(effects);
@@ -126,7 +132,9 @@ impl Local {
         let mut new = Vec::new();
         for check in checks.cloned() {
             match self.exposure.ports.get(&check).or_else(|| stored.get(&check)) {
-                Some(&port) if range.contains(&port) && taken.insert(port) => _ = ports.insert(check, port),
+                Some(&port) if range.contains(&port) && taken.insert(port) => {
+                    ports.insert(check, port);
+                }
                 _ => new.push(check),
             }
         }
@@ -134,7 +142,7 @@ impl Local {
             taken.extend(stored.values());
         }
         let mut free = range.clone().filter(|port| *range.start() != 0 && !taken.contains(port));
-        let logged = std::mem::take(&mut self.exposure.left_out);
+        let logged = std::mem::take(&mut self.exposure.unassigned);
         for check in new {
             if let Some(port) = free.next() {
                 ports.insert(check, port);
@@ -148,7 +156,7 @@ impl Local {
                     range.end()
                 )));
             }
-            self.exposure.left_out.insert(check);
+            self.exposure.unassigned.insert(check);
         }
         ports
     }

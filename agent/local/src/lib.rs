@@ -4,17 +4,14 @@
 //! change, the caller passes `Local` to [`Sync::local_changed`], which compares it with the catalog and returns
 //! [`SyncEffect`]s; their results go to [`Sync::fetched`] and [`Sync::pushed`]. Nothing here does I/O.
 
-mod admit;
 mod alias;
 mod change;
 pub mod checks;
 mod commit;
 mod credential;
-mod diff;
 mod effect;
 mod expose;
 pub mod extension;
-mod heard;
 mod maintenance;
 #[cfg(feature = "malformed")]
 pub mod malformed;
@@ -23,13 +20,13 @@ mod ports;
 mod publisher;
 mod record;
 pub mod records;
-mod remote;
 mod restore;
-mod retry;
 mod sidecar;
 mod spec;
 mod state;
 mod sync;
+mod user_events;
+mod validate;
 
 #[cfg(test)]
 mod state_tests;
@@ -39,7 +36,6 @@ mod sync_tests;
 pub use change::{Change, Refused};
 pub use credential::Credential;
 pub use effect::{Effect, Ticket, Write};
-pub use heard::Heard;
 pub use maintenance::Drain;
 pub use ports::PortRanges;
 pub use record::{BadRecord, RecordKey, RecordKind};
@@ -48,3 +44,4 @@ pub use spec::tagged_addresses;
 pub use state::Key;
 pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
 pub use sync::{Fetched, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket};
+pub use user_events::Heard;

@@ -14,13 +14,13 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 const SUFFIX: &str = "-sidecar-proxy";
-const LISTENING: &str = "Connect Sidecar Listening";
+const LISTENER_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
     pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
-        let connect = Object::of(definition)?.object("Connect")?;
-        let Some(given) = connect.map(|connect| connect.object("SidecarService")).transpose()?.flatten() else {
+        let Some(connect) = Object::of(definition)?.object("Connect")? else { return Ok(None) };
+        let Some(given) = connect.object("SidecarService")? else {
             return Ok(None);
         };
         if !given.string("ID")?.is_empty() {
@@ -89,14 +89,12 @@ impl ServiceSpec {
     }
 
     fn set_port(&mut self, port: u16) {
-        self.service
-            .tagged_addresses
-            .values_mut()
-            .filter(|tagged| tagged.port == 0)
-            .for_each(|tagged| tagged.port = port);
+        for tagged in self.service.tagged_addresses.values_mut().filter(|tagged| tagged.port == 0) {
+            tagged.port = port;
+        }
         let unassigned = listening_address(&self.service);
         self.service.port = port;
-        for check in self.checks.iter_mut().filter(|check| check.name == LISTENING) {
+        for check in self.checks.iter_mut().filter(|check| check.name == LISTENER_CHECK_NAME) {
             if let Kind::Tcp(tcp) = &mut check.kind
                 && tcp.address == unassigned
             {
@@ -110,7 +108,7 @@ impl ServiceSpec {
 pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<CheckSpec>, SpecError> {
     let parent = sidecar.id.strip_suffix(SUFFIX).unwrap_or(&sidecar.id);
     let checks = json!({"Token": token, "Checks": [
-        {"Name": LISTENING, "TCP": listening_address(sidecar), "Interval": "10s"},
+        {"Name": LISTENER_CHECK_NAME, "TCP": listening_address(sidecar), "Interval": "10s"},
         {"Name": format!("Connect Sidecar Aliasing {parent}"), "AliasService": parent},
     ]});
     super::spec::inner_checks(&Object::of(&checks)?, sidecar)
@@ -157,15 +155,17 @@ impl Local {
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
         let taken: BTreeSet<u16> = others.iter().map(|service| service.port).collect();
         let stored = self.ports.stored.sidecars.get(&key).copied().filter(|port| !taken.contains(port));
-        let kept = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
+        let previous = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
         let is_reserved = |port: &u16| self.ports.reserved.as_ref().is_some_and(|reserved| reserved.contains(port));
-        let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port) && !is_reserved(port)));
+        let port = previous.or_else(|| range.clone().find(|port| !taken.contains(port) && !is_reserved(port)));
         sidecar.set_port(port.ok_or_else(|| Refused::NoSidecarPort(*range.start(), *range.end()))?);
         Ok(())
     }
 
     pub(super) fn mark_sidecar(&mut self, key: &Key) {
-        self.services.get_mut(key).into_iter().for_each(|owned| owned.is_sidecar = true);
+        if let Some(owned) = self.services.get_mut(key) {
+            owned.is_sidecar = true;
+        }
     }
 
     /// The sidecar that goes with this service, once all pending writes are on disk.

@@ -10,44 +10,36 @@
 //!
 //! Every failure has the same remedy: a full sync after a short backoff.
 
+mod compare;
+mod coordinate;
+mod diff;
+mod fetch;
+mod push;
+mod remote;
+mod retry;
+
 use super::credential::Credential;
-use super::diff::ServiceDiff;
-use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
-use super::retry::{FailureLog, Retries};
 use super::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::health::is_refusal;
-use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
+use lictor_catalog::command::Command;
+use lictor_catalog::{Coordinate, Refusal, Store};
+use remote::RemoteState;
+use retry::{FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const IN_FLIGHT_MAX: usize = 32;
-const FULL_EVERY: Duration = Duration::from_secs(60);
 /// Maximum backoff after a request that no leader answered; longer in large clusters.
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
-const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// How often an agent that cannot read its rows writes them again.
-const BLIND_REWRITE: Duration = Duration::from_secs(300);
-/// Between full syncs while the feature level is too low for the named ports of a service.
-const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
-const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
-/// How long to wait for an answer before it counts as lost.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
-const REASON_WITHIN: Duration = Duration::from_secs(10);
+/// Minimum delay of the full sync after a server has appeared. As much again is added as jitter.
+const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
+/// How long to wait for an answer before it is considered lost.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of a cluster up to which every member runs a full sync each minute.
-const SCALE_FROM: usize = 128;
-
-/// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
-const COORDINATES_PER_SECOND: u64 = 64;
-/// The time between the dates at which they are sent (Consul's `CoordinateUpdatePeriod`).
-const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
+const SCALE_THRESHOLD: usize = 128;
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,7 +59,7 @@ pub enum SyncEffect {
         command: Command,
         credential: Credential,
     },
-    /// The catalog has a local change, after this time.
+    /// For the metrics: how long a local change took to reach the catalog.
     Told(Duration),
     /// For the log.
     Info(String),
@@ -109,13 +101,13 @@ enum Unit {
     /// A service and its checks; the empty key stands for the node's own checks.
     Service(Key),
     /// The node's network coordinate.
-    Place,
+    Coordinate,
 }
 
-/// What a read of this node's rows has brought.
+/// The result of reading this node's rows.
 #[derive(Debug)]
 pub enum Fetched {
-    /// They are those that the last read brought.
+    /// They have not changed since the last read.
     Unchanged,
     Rows(Box<Store>),
 }
@@ -130,15 +122,24 @@ struct Push {
     outdated: bool,
 }
 
+/// Why the catalog last refused a unit.
+#[derive(Debug)]
+struct LastRefusal {
+    message: String,
+    /// It has happened again since the catalog was last read.
+    has_recurred: bool,
+}
+
 /// The state of anti-entropy.
 #[derive(Debug)]
 pub struct Sync {
     options: SyncOptions,
     members: usize,
     /// What the catalog is believed to have; `None` until it was first read.
-    remote: Option<Remote>,
+    remote: Option<RemoteState>,
     /// The fingerprint of the last read, as long as nothing was written since.
-    known: Option<u64>,
+    fingerprint: Option<u64>,
+    /// The units that may differ from the catalog.
     dirty: BTreeSet<Unit>,
     /// Services with local changes that the catalog does not have yet, since when.
     changed: BTreeMap<Key, Instant>,
@@ -148,34 +149,34 @@ pub struct Sync {
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
     overlapping: Vec<Command>,
-    full_at: Option<Instant>,
-    /// Until when a blind agent trusts its own writes.
+    next_full_sync: Option<Instant>,
+    /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_blind`].
     blind_until: Instant,
     leader_known: bool,
     /// Outputs whose push is delayed.
-    waiting: Waiting,
+    delayed_outputs: DelayedOutputs,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
-    /// The last refusal of each unit, and whether it has recurred since the catalog was last read.
-    refusals: BTreeMap<Unit, (String, bool)>,
+    refusals: BTreeMap<Unit, LastRefusal>,
     retries: Retries,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
-    place: Option<Coordinate>,
-    place_at: Option<Instant>,
-    /// Zero at first: the level of a new cluster rises right after an agent may have read it.
+    coordinate: Option<Coordinate>,
+    next_coordinate_sync: Option<Instant>,
+    /// Delay of the next full sync while the feature level is too low for a service. Zero at first, since the level
+    /// of a new cluster rises right after an agent may have read it.
     level_delay: Duration,
-    tickets: u64,
+    last_ticket: u64,
 }
 
 /// Checks whose output differs from the catalog's, and when it is pushed.
 #[derive(Debug, Default)]
-struct Waiting {
+struct DelayedOutputs {
     until: BTreeMap<(Key, Key), Instant>,
     order: BTreeSet<(Instant, (Key, Key))>,
 }
 
-impl Waiting {
+impl DelayedOutputs {
     fn remove(&mut self, at: &(Key, Key)) {
         if let Some(until) = self.until.remove(at) {
             self.order.remove(&(until, at.clone()));
@@ -194,25 +195,25 @@ impl Sync {
             options,
             members: 1,
             remote: None,
-            known: None,
+            fingerprint: None,
             dirty: BTreeSet::new(),
             changed: BTreeMap::new(),
             pushes: BTreeMap::new(),
             queued: BTreeMap::new(),
             fetch: None,
             overlapping: Vec::new(),
-            full_at: None,
+            next_full_sync: None,
             blind_until: Instant(0),
             leader_known: false,
-            waiting: Waiting::default(),
+            delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),
             refusals: BTreeMap::new(),
             retries: Retries::default(),
             failures: FailureLog::default(),
-            place: None,
-            place_at: None,
+            coordinate: None,
+            next_coordinate_sync: None,
             level_delay: Duration::ZERO,
-            tickets: 0,
+            last_ticket: 0,
         }
     }
 
@@ -232,93 +233,47 @@ impl Sync {
 
     /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
     pub fn resync(&mut self, now: Instant) {
-        self.known = None;
+        self.fingerprint = None;
         self.fetch = None;
         self.blind_until = now;
         self.retries = Retries::default();
-        self.pushes.values_mut().for_each(|push| push.outdated = true);
-        self.schedule_full(now);
+        for push in self.pushes.values_mut() {
+            push.outdated = true;
+        }
+        self.schedule_full_sync(now);
     }
 
-    fn schedule_full(&mut self, latest: Instant) {
-        self.full_at = Some(self.full_at.map_or(latest, |at| at.min(latest)));
+    fn schedule_full_sync(&mut self, latest: Instant) {
+        self.next_full_sync = Some(self.next_full_sync.map_or(latest, |at| at.min(latest)));
     }
 
     /// There is a leader, perhaps a new one: an agent that has never synced does so at once.
     pub fn leader_known(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         self.leader_known = true;
         if self.remote.is_none() && self.fetch.is_none() {
-            self.full_at = Some(now);
+            self.next_full_sync = Some(now);
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// A server appeared: what failed without one may work now.
     pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
-        self.schedule_full(now + SERVER_UP_AFTER + rng.span(SERVER_UP_AFTER));
+        self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY));
     }
 
-    /// A change of this service was asked for at that time, and made now.
+    /// Records when a change of this service was requested, for the metric of how long it takes to sync.
     pub fn changed_since(&mut self, service: &Key, since: Instant) {
         self.changed.entry(Arc::clone(service)).or_insert(since);
     }
 
     /// [`Local::view`] has changed.
     pub fn local_changed(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        self.turn(now, local, rng, effects);
-    }
-
-    /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
-    /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
-    #[doc(hidden)]
-    pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
-        let ticket = self.ticket();
-        let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
-        self.queued.insert(ticket, push);
-        ticket
-    }
-
-    /// Drops a write of [`Sync::submit`], unless it has been sent.
-    #[doc(hidden)]
-    pub fn cancel(&mut self, ticket: SyncTicket) {
-        self.queued.remove(&ticket);
-    }
-
-    fn send_queued(&mut self, now: Instant, effects: &mut Vec<SyncEffect>) {
-        for (ticket, push) in std::mem::take(&mut self.queued) {
-            if self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit) {
-                self.queued.insert(ticket, push);
-                continue;
-            }
-            effects.push(SyncEffect::Push {
-                ticket,
-                command: push.command.clone(),
-                credential: push.credential.clone(),
-            });
-            self.pushes.insert(ticket, Push { since: now, ..push });
-        }
-    }
-
-    /// Updates the node's coordinate.
-    pub fn set_coordinate(&mut self, now: Instant, place: Coordinate) {
-        self.place = Some(place);
-        self.place_at.get_or_insert(now);
-    }
-
-    /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
-    /// It ends at a round date, so that the writes of agents with accurate clocks share one append and one fsync.
-    fn place_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
-        let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
-        let interval = self.options.coordinate_interval.max(fair);
-        let period = COORDINATE_PERIOD.min(interval);
-        let delay = interval + rng.span(interval.saturating_sub(period));
-        let date = Instant(unix_ms.wrapping_mul(1_000_000)) + delay;
-        delay + date.until_tick(period)
+        self.advance(now, local, rng, effects);
     }
 
     /// Handles what is due.
     pub fn timer(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        let late = |since: Instant| now.since(since) >= ANSWER_WITHIN;
+        let late = |since: Instant| now.since(since) >= RESPONSE_TIMEOUT;
         if self.fetch.is_some_and(|(_, since)| late(since)) {
             self.fetch = None;
             self.retry(now, FAILED_BACKOFF_MAX, rng);
@@ -329,242 +284,80 @@ impl Sync {
             self.pushes.remove(&ticket);
             self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
-        while self.waiting.order.first().is_some_and(|(until, _)| *until <= now) {
-            let (_, at) = self.waiting.order.pop_first().expect("its first entry was looked at just above");
+        while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
+            let (_, at) = self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
             if !local.checks.contains_key(&at.1) {
-                self.waiting.remove(&at);
+                self.delayed_outputs.remove(&at);
             }
             self.dirty.insert(Unit::Service(at.0));
         }
-        if self.place_at.is_some_and(|at| at <= now) {
-            self.place_at = Some(now + self.place_interval(local.unix_ms(now), rng));
-            self.dirty.insert(Unit::Place);
+        if self.next_coordinate_sync.is_some_and(|at| at <= now) {
+            self.next_coordinate_sync = Some(now + self.coordinate_interval(local.unix_ms(now), rng));
+            self.dirty.insert(Unit::Coordinate);
         }
-        self.turn(now, local, rng, effects);
+        self.advance(now, local, rng, effects);
     }
 
     /// When [`Sync::timer`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let full = self.full_at.filter(|_| self.leader_known && self.fetch.is_none());
-        let fetch = self.fetch.map(|(_, since)| since + ANSWER_WITHIN);
-        let push = self.pushes.values().map(|push| push.since + ANSWER_WITHIN).min();
-        let output = self.waiting.order.first().map(|(until, _)| *until);
-        [full, fetch, push, output, self.place_at].into_iter().flatten().min()
-    }
-
-    /// Takes the rows of this node, or the reason why they could not be read.
-    pub fn fetched(
-        &mut self,
-        now: Instant,
-        ticket: SyncTicket,
-        result: Result<Fetched, SyncError>,
-        local: &mut Local,
-        rng: &mut Rng,
-        effects: &mut Vec<SyncEffect>,
-    ) {
-        if self.fetch.is_none_or(|(awaited, _)| awaited != ticket) {
-            return;
-        }
-        self.fetch = None;
-        let overlapping = std::mem::take(&mut self.overlapping);
-        match result {
-            Ok(fetched) => {
-                let was_blind =
-                    now < self.blind_until && self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
-                let remote = match fetched {
-                    Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
-                        self.remote.take().unwrap_or_default()
-                    }
-                    Fetched::Rows(store) => {
-                        self.known = store.fingerprint().filter(|_| overlapping.is_empty());
-                        self.blind_until = now + BLIND_REWRITE;
-                        let mut remote = Remote::read(&store, &local.node().name);
-                        overlapping.into_iter().for_each(|command| remote.apply(command));
-                        remote
-                    }
-                    Fetched::Unchanged => self.remote.take().unwrap_or_default(),
-                };
-                self.believe(remote, local);
-                self.denied.clear();
-                self.refusals.values_mut().for_each(|(_, recurred)| *recurred = false);
-                self.failures.rotate();
-                let every = FULL_EVERY * scale(self.members);
-                self.schedule_full(now + every + rng.span(every));
-            }
-            Err(error) => {
-                let message = format!("anti-entropy could not read the catalog: {error}");
-                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
-                self.retry(now, FAILED_BACKOFF_MAX, rng);
-            }
-        }
-        self.turn(now, local, rng, effects);
-    }
-
-    /// Takes the result of a push.
-    pub fn pushed(
-        &mut self,
-        now: Instant,
-        ticket: SyncTicket,
-        result: Result<(), SyncError>,
-        local: &mut Local,
-        rng: &mut Rng,
-        effects: &mut Vec<SyncEffect>,
-    ) {
-        let Some(push) = self.pushes.remove(&ticket) else { return };
-        if push.outdated {
-            self.schedule_full(now);
-        }
-        match result {
-            Ok(()) => {
-                if push.unit == Unit::Node {
-                    // The coordinate can only be written once the node exists.
-                    self.dirty.insert(Unit::Place);
-                }
-                let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
-                effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
-                self.dirty.insert(push.unit);
-                effects.extend(synced(&push.command).map(SyncEffect::Info));
-                self.believe_pushed(push.command);
-            }
-            // The client gets the refusal of its drain, and nothing is to be retried.
-            Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
-            Err(error) => {
-                let message = self.push_failed(now, push, &error, rng);
-                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
-            }
-        }
-        self.turn(now, local, rng, effects);
-    }
-
-    /// Schedules the retry of a push, and returns the message for the log.
-    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
-        let Push { unit, credential, .. } = push;
-        let (backoff_max, message) = match error {
-            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
-            SyncError::Refused(_) => {
-                let message = format!("{unit}: {error}");
-                // The node is only refused for its name or id, which gossip reports.
-                if matches!(unit, Unit::Service(_)) {
-                    self.refusals.insert(unit, (message.clone(), true));
-                }
-                (REFUSED_BACKOFF_MAX, message)
-            }
-            SyncError::Denied(_) => {
-                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
-                // Another token may be able to write some of it.
-                self.denied.entry(unit.clone()).or_default().push(credential);
-                self.refusals.insert(unit.clone(), (message.clone(), true));
-                self.dirty.insert(unit);
-                (REFUSED_BACKOFF_MAX, message)
-            }
-        };
-        self.retry(now, backoff_max, rng);
-        format!("anti-entropy could not write {message}")
-    }
-
-    /// The writes that the catalog keeps refusing.
-    #[doc(hidden)]
-    pub fn conditions(&self) -> Vec<Condition> {
-        let (of_services, of_node): (Vec<_>, Vec<_>) =
-            self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
-        let condition = |kind, (_, (message, _)): &(_, &(String, _)), others| match others {
-            0 => Condition::new(kind, format!("cannot write {message}")),
-            _ => Condition::new(kind, format!("cannot write {message} (and {others} more)")),
-        };
-        let of_node = of_node.first().map(|first| condition(ConditionKind::AgentToken, first, 0));
-        let refused = |first| condition(ConditionKind::RegistrationRefused, first, of_services.len() - 1);
-        of_node.into_iter().chain(of_services.first().map(refused)).collect()
+        let full = self.next_full_sync.filter(|_| self.leader_known && self.fetch.is_none());
+        let fetch = self.fetch.map(|(_, since)| since + RESPONSE_TIMEOUT);
+        let push = self.pushes.values().map(|push| push.since + RESPONSE_TIMEOUT).min();
+        let output = self.delayed_outputs.order.first().map(|(until, _)| *until);
+        [full, fetch, push, output, self.next_coordinate_sync].into_iter().flatten().min()
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
-    /// refused or failed is not repeated before the next full sync, and does not count.
+    /// refused or failed is ignored, since it is not repeated before the next full sync.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
     }
 
-    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
-    /// their own tokens, and trusts those writes instead of its empty reads.
-    fn is_blind(&self, remote: &Remote) -> bool {
-        remote.node.is_none() && self.denied.contains_key(&Unit::Node)
-    }
-
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
         if let Some(delay) = self.retries.fail(backoff_max * scale(self.members), rng) {
-            self.schedule_full(now + delay);
+            self.schedule_full_sync(now + delay);
         }
     }
 
-    fn ticket(&mut self) -> SyncTicket {
-        self.tickets += 1;
-        SyncTicket(self.tickets)
-    }
-
-    /// A fresh read replaces the believed state, and everything is compared with it.
-    fn believe(&mut self, fresh: Remote, local: &mut Local) {
-        for (key, theirs) in &fresh.services {
-            if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
-                local.adopt_tags(key, &theirs.tags);
-            }
-        }
-        let keys = local.services.keys().chain(fresh.services.keys()).cloned();
-        let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
-        self.dirty.extend(keys.chain(of_checks).chain([Key::from("")]).map(Unit::Service));
-        self.dirty.extend([Unit::Node, Unit::Place]);
-        self.remote = Some(fresh);
-    }
-
-    /// A push was applied, so the catalog has its content.
-    fn believe_pushed(&mut self, command: Command) {
-        // Coordinates are no part of the fingerprint.
-        if !matches!(command, Command::Coordinate(_)) {
-            self.known = None;
-        }
-        if let Command::Register(register) = &command {
-            for check in &register.checks {
-                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
-            }
-        }
-        if self.fetch.is_some() {
-            self.overlapping.push(command.clone());
-        }
-        if let Some(remote) = &mut self.remote {
-            remote.apply(command);
-        }
+    fn next_ticket(&mut self) -> SyncTicket {
+        self.last_ticket += 1;
+        SyncTicket(self.last_ticket)
     }
 
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
-    fn turn(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+    fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
             self.changed.entry(Arc::clone(&key)).or_insert(now);
             let unit = Unit::Service(key);
             self.denied.remove(&unit);
             self.dirty.insert(unit);
         }
-        if self.leader_known && self.fetch.is_none() && self.full_at.is_some_and(|at| at <= now) {
-            let ticket = self.ticket();
+        if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {
+            let ticket = self.next_ticket();
             self.fetch = Some((ticket, now));
-            self.full_at = None;
+            self.next_full_sync = None;
             self.overlapping.clear();
             self.retries.begin_attempt();
-            effects.push(SyncEffect::Fetch { ticket, known: self.known });
+            effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
         self.send_queued(now, effects);
         let Some(remote) = self.remote.take() else { return };
         let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {
+            // Services wait for the node, which their own tokens may not create.
             if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
                 break;
             }
             let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else { break };
             self.dirty.remove(&unit);
-            let Some((command, credential)) = self.difference(now, &unit, local, &remote, rng) else {
+            let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit {
                     self.changed.remove(key);
                 }
                 continue;
             };
-            let ticket = self.ticket();
+            let ticket = self.next_ticket();
             effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
             self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
         }
@@ -572,94 +365,7 @@ impl Sync {
         if self.fetch.is_none() && self.pushes.is_empty() {
             self.retries.end_attempt();
             self.failures.prune();
-            self.refusals.retain(|_, (_, recurred)| *recurred);
-        }
-    }
-
-    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
-    /// match, or if it has to wait for the next full sync.
-    fn difference(
-        &mut self,
-        now: Instant,
-        unit: &Unit,
-        local: &Local,
-        remote: &Remote,
-        rng: &mut Rng,
-    ) -> Option<(Command, Credential)> {
-        let node = local.node();
-        let command = match unit {
-            Unit::Node if remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs)) => return None,
-            Unit::Node => {
-                let node = Node::clone(node);
-                Command::Register(Box::new(Register {
-                    node,
-                    skip_node_update: false,
-                    service: None,
-                    checks: Vec::new(),
-                }))
-            }
-            Unit::Place if !remote.has_node(node) => return None,
-            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
-            Unit::Place => {
-                let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
-                Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
-            }
-            Unit::Service(key) => {
-                if local.services.get(key).is_some_and(|service| !remote.takes_whole(&service.row)) {
-                    self.schedule_full(now + self.level_delay);
-                    self.level_delay = LEVEL_INTERVAL;
-                }
-                let mut changed_checks = Vec::new();
-                for check in local.checks_of(key) {
-                    let ours = &local.checks[check];
-                    let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-                    if self.differs(now, (key, check), &ours.row, theirs, rng) {
-                        changed_checks.push(ours);
-                    }
-                }
-                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
-                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
-            }
-        };
-        (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
-    }
-
-    /// Whether a check must be pushed now. If only its output has changed, that may wait.
-    fn differs(
-        &mut self,
-        now: Instant,
-        (service, check): (&Key, &Key),
-        ours: &Check,
-        theirs: Option<&Arc<Check>>,
-        rng: &mut Rng,
-    ) -> bool {
-        let at = (Arc::clone(service), Arc::clone(check));
-        let Some(theirs) = theirs.filter(|theirs| same_check_but_output(ours, theirs)) else {
-            return true;
-        };
-        if ours.output == theirs.output {
-            self.waiting.remove(&at);
-            return false;
-        }
-        // It decides whether the instance is retained.
-        if is_refusal(&ours.kind, &ours.output) && !is_refusal(&theirs.kind, &theirs.output) {
-            return true;
-        }
-        let interval = self.options.check_update_interval;
-        match self.waiting.until.get(&at) {
-            Some(until) => *until <= now,
-            // The first one is what people look for after a registration.
-            None if interval.is_zero() || theirs.output.is_empty() => true,
-            None => {
-                let pause = interval / 2 + rng.span(interval);
-                let pause = match ours.status {
-                    Status::Passing => pause,
-                    // The reason of a failure is looked for.
-                    _ => pause.min(REASON_WITHIN * scale(self.members)),
-                };
-                self.waiting.insert(at, now + pause);
-                false
-            }
+            self.refusals.retain(|_, refusal| refusal.has_recurred);
         }
     }
 }
@@ -667,7 +373,7 @@ impl Sync {
 impl Unit {
     fn key(&self) -> Option<Key> {
         match self {
-            Self::Node | Self::Place => None,
+            Self::Node | Self::Coordinate => None,
             Self::Service(key) => Some(Arc::clone(key)),
         }
     }
@@ -679,22 +385,8 @@ impl fmt::Display for Unit {
             Self::Node => f.write_str("the node"),
             Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
             Self::Service(key) => write!(f, "service {key:?}"),
-            Self::Place => f.write_str("the node's coordinate"),
+            Self::Coordinate => f.write_str("the node's coordinate"),
         }
-    }
-}
-
-/// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.
-fn synced(command: &Command) -> Option<String> {
-    match command {
-        Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
-            (Some(service), _) => format!("Synced service: service={}", service.id),
-            (None, [check, ..]) => format!("Synced check: check={}", check.id),
-            (None, []) => "Synced node info".to_owned(),
-        }),
-        Command::Deregister(Deregister::Service(_, id)) => Some(format!("Deregistered service: service={id}")),
-        Command::Deregister(Deregister::Check(_, id)) => Some(format!("Deregistered check: check={id}")),
-        _ => None,
     }
 }
 
@@ -702,9 +394,9 @@ fn synced(command: &Command) -> Option<String> {
 /// rule).
 fn scale(members: usize) -> u32 {
     match members {
-        0..=SCALE_FROM => 1,
+        0..=SCALE_THRESHOLD => 1,
         // The ceiling of log2(members / 128), plus one.
-        _ => (members - 1).ilog2() - SCALE_FROM.ilog2() + 2,
+        _ => (members - 1).ilog2() - SCALE_THRESHOLD.ilog2() + 2,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Sequence Paxos among the voters of one configuration, by the `omnipaxos` crate (`=0.2.4`), in lictor's own terms.
 //!
-//! The crate expects links that neither repeat nor reorder, and small, dense ids; each guard here names its trap. An
-//! instance holds nothing but what a crash would take, so it can be replaced at any time.
+//! The crate expects links that neither repeat nor reorder, and small, dense ids; the comments say how each is ensured.
+//! An instance holds nothing but what a crash would take, so it can be replaced at any time.
 
 use super::codec::{Ballot, Body, Configuration, Entry, Header, Sequence, Suffix};
 use super::log::{Log, pieces};
@@ -49,7 +49,7 @@ const fn sequence((session, counter): Sequence) -> SequenceNumber {
 /// `None` if the suffix does not join the log, or would cut off decided entries.
 fn log_sync(log: &Log, suffix: Suffix) -> Option<LogSync<Entry>> {
     let joins = suffix.after <= log.last() && suffix.last() >= log.vote.decided;
-    let Suffix { after, entries } = joins.then(|| log.news(suffix))?;
+    let Suffix { after, entries } = joins.then(|| log.unknown_part(suffix))?;
     Some(LogSync { decided_snapshot: None, suffix: entries, sync_idx: after as usize, stopsign: None })
 }
 
@@ -143,7 +143,9 @@ impl Instance {
                 let learnt = self.accepts() && header.decided == last;
                 let n_accepted = if learnt { n } else { ballot(&self.configuration, accepted) };
                 // A repeated promise would begin a new session, which the acceptor would take for a gap.
-                self.promised.insert(from).then_some(())?;
+                if !self.promised.insert(from) {
+                    return None;
+                }
                 PaxosMsg::Promise(Promise { n, n_accepted, decided_idx, accepted_idx: last as usize, log_sync })
             }
             // A late one would cut off entries that this server has accepted since.

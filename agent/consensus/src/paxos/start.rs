@@ -2,7 +2,7 @@
 
 use super::codec::{Configuration, Entry, Handle, Record as _, Vote};
 use super::disk::{Content, Disk};
-use super::{Election, Grant, Instance, Learner, Log, Paxos};
+use super::{Election, Instance, Learner, LeaseGrant, Log, Paxos};
 use crate::store::Recovered;
 use crate::trailing::Trailing;
 use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
@@ -36,21 +36,21 @@ impl Paxos {
             scanned: log.vote.decided,
             log,
             proposer: None,
-            grant: Grant::default(),
+            grant: LeaseGrant::default(),
             election: Election::default(),
             learner: Learner::default(),
-            told: 0,
-            handed_out: snapshot.index,
+            peer_decided: 0,
+            delivered: snapshot.index,
             applied: snapshot.index,
-            needless: 0,
+            freeable: 0,
             snapshot,
             turn: Ready { batch: Batch(1), ..Ready::default() },
         };
         if paxos.configuration.majority(|peer| peer == paxos.me) {
-            paxos.stand(0, None);
+            paxos.campaign(0, None);
         } else if found.vote.is_some() {
             // The process before this one may have granted a lease.
-            paxos.grant(None);
+            paxos.grant_lease(None);
         }
         Ok(paxos)
     }
@@ -63,8 +63,8 @@ fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
     let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
     let covered = covered.map_while(|((stored, record), index)| Entry::decode(record).filter(|_| *stored == index));
     let mut entries: Vec<Entry> = covered.collect();
-    let first = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
-    let start = (snapshot.index - entries.len() as u64, first);
+    let start_ballot = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
+    let start_index = snapshot.index - entries.len() as u64;
     entries.reverse();
     for ((stored, record), index) in found.log.iter().zip(snapshot.index + 1..) {
         let entry = Entry::decode(record).ok_or(RecoverError::Record(*stored))?;
@@ -73,6 +73,6 @@ fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
         }
         entries.push(entry);
     }
-    let log = Log::new(vote, start, entries);
+    let log = Log::new(vote, start_index, start_ballot, entries);
     if vote.decided > log.last() { Err(RecoverError::Contradiction) } else { Ok(log) }
 }

@@ -15,7 +15,9 @@ impl LogStore {
     /// Writes a batch to a store of format 2.
     pub(super) fn write_segmented(&mut self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
         let Some(segments) = &mut self.segments else { return Ok(()) };
-        batch.iter().for_each(|write| segments.stage(write));
+        for write in batch {
+            segments.stage(write);
+        }
         if batch.iter().any(is_guarded) {
             return self.checkpoint(batch, states);
         }
@@ -57,8 +59,9 @@ impl LogStore {
     fn migrate(&mut self) -> io::Result<bool> {
         // Left by an interrupted migration, or by a store that was moved away.
         let leftovers = self.options.directory.list();
-        let cleared = leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.clear_away(number)));
-        if self.witness().saw_unless_exhausted("remove", cleared)?.is_none() {
+        let cleared =
+            leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.remove_or_orphan(number)));
+        if self.witness().record_unless_exhausted("remove", cleared)?.is_none() {
             return Ok(false);
         }
         let Some(file) = self.create(1)? else { return Ok(false) };
@@ -67,7 +70,8 @@ impl LogStore {
     }
 
     fn roll(&mut self, last: u64) -> io::Result<bool> {
-        let (Some(file), Some(segments)) = (self.create(last + 1)?, &mut self.segments) else { return Ok(false) };
+        let Some(file) = self.create(last + 1)? else { return Ok(false) };
+        let Some(segments) = &mut self.segments else { return Ok(false) };
         // A segment gets no frame before the manifest names it.
         segments.flush()?;
         segments.continue_in(file);
@@ -81,7 +85,7 @@ impl LogStore {
             self.checkpoint(&[], &States::new())?;
             for number in released {
                 // A full copy-on-write file system can refuse this. The next start tries again.
-                self.witness().saw_unless_exhausted("remove", self.options.directory.remove(number))?;
+                self.witness().record_unless_exhausted("remove", self.options.directory.remove(number))?;
             }
         }
         Ok(())
@@ -89,7 +93,7 @@ impl LogStore {
 
     /// `None`: not now, for lack of space or descriptors.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        self.witness().saw_unless_exhausted("create", self.options.directory.create(number))
+        self.witness().record_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 
@@ -113,7 +117,9 @@ impl Drop for LogStore {
         let changed = self.segments.as_ref().is_some_and(|segments| segments.changed || segments.reserved > 0);
         if changed && !self.has_failed && !std::thread::panicking() {
             // The manifest is exact now, and an earlier release would shorten the file.
-            self.segments.iter_mut().for_each(|segments| segments.reserved = 0);
+            if let Some(segments) = &mut self.segments {
+                segments.reserved = 0;
+            }
             // If it fails, the store is as after a kill.
             let _ = self.checkpoint(&[], &States::new());
         }

@@ -1,4 +1,4 @@
-//! The log store: keeps what an engine has promised and agreed durable, in a redb database and in segment files.
+//! The log store: keeps what an engine has promised and accepted durable, in a redb database and in segment files.
 //!
 //! It owns the records (each with its own checksum and place, all verified when the store is opened), the order of a
 //! transaction and the meaning of a failed write. It reaches files only through a [`redb::StorageBackend`] and a
@@ -36,6 +36,7 @@
 mod checkpoint;
 mod compaction;
 mod directory;
+mod failure;
 mod frame;
 mod integrity;
 #[cfg(feature = "malformed")]
@@ -51,14 +52,13 @@ mod segments;
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
 mod watermark;
-mod witness;
 
 pub(crate) use directory::segment_name;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
+pub use failure::Witness;
 pub use integrity::Integrity;
 pub(crate) use open::io_refused;
 pub use open::{Identity, LogStore, OpenError, REBUILD, Shown, open_database, open_log, reopen_log, stored_node};
-pub use witness::Witness;
 
 use super::{EngineId, Snapshot, Write};
 use bytes::Bytes;
@@ -222,8 +222,10 @@ impl Storage for LogStore {
         })?;
         for write in batch {
             match write {
-                Write::Append(records) => self.compaction.wrote(records.iter().map(|(_, record)| record.len()).sum()),
-                Write::Install(_) => self.compaction.overtaken(),
+                Write::Append(records) => {
+                    self.compaction.record_write(records.iter().map(|(_, record)| record.len()).sum())
+                }
+                Write::Install(_) => self.compaction.reset(),
                 Write::Compact(snapshot) => self.compaction.begin(snapshot.clone(), states[&snapshot.index.0].clone()),
                 Write::Forget(before) => self.compaction.forget(*before),
                 Write::UseSegments => self.migration_is_due = self.options.migrate,
@@ -284,7 +286,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The witness knows which call failed; redb's errors after the first only say that there was one.
+    /// The recorded failure names the call that failed; redb's errors after the first only say that there was one.
     fn explain(&self, refused: redb::Error) -> WriteError {
         match self.witness().first() {
             Some(failure) if failure.is_full() => WriteError::Full(failure.cause()),

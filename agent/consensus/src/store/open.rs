@@ -2,10 +2,10 @@
 
 use super::compaction::Compaction;
 use super::directory::{SEGMENT_BYTES, SegmentOptions};
+use super::failure::{RecordingBackend, Witness};
 use super::record;
 use super::replay::Replayed;
 use super::segments::Segments;
-use super::witness::{Watched, Witness};
 use super::{CHUNKS, Integrity, LOG, META, Recovered, row};
 use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
@@ -148,7 +148,7 @@ pub fn open_database(
     cache_bytes: usize,
 ) -> Result<(Database, Witness), OpenError> {
     let witness = Witness::default();
-    let watched = Watched::new(backend, witness.clone());
+    let watched = RecordingBackend::new(backend, witness.clone());
     // As redb documents, it may panic on a damaged file where an integrity check would have refused it, and the check
     // itself reads the damaged pages. Nothing but the message survives the unwinding.
     let opened = catch_unwind(AssertUnwindSafe(|| {
@@ -238,7 +238,7 @@ impl LogStore {
         let has_peers = recovered.snapshot.as_ref().is_none_or(|snapshot| snapshot.members.voters.len() > 1);
         let found = match &replayed {
             _ if is_reopened => Integrity::Intact,
-            Some(replayed) => self.judge_end(replayed, has_peers)?,
+            Some(replayed) => self.check_tail(replayed, has_peers)?,
             None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
         };
         self.load_integrity(found)?;
@@ -291,7 +291,7 @@ impl LogStore {
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index.0);
         self.engine = engine;
         let mut records = self.records(base)?;
-        let replayed = (*format == [SEGMENTED_FORMAT]).then(|| self.replay(&mut records)).transpose()?;
+        let replayed = if *format == [SEGMENTED_FORMAT] { Some(self.replay(&mut records)?) } else { None };
         let log = records.split_off(records.partition_point(|(index, _)| *index <= base));
         // They must follow the snapshot without a gap.
         if let Some(count) = log.iter().zip(1..).position(|((index, _), distance)| index - base != distance) {

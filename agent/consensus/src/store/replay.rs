@@ -64,13 +64,13 @@ impl LogStore {
     }
 
     /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
-    pub(super) fn judge_end(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
+    pub(super) fn check_tail(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
         let &Replayed { discarded, file_length, reserved, .. } = replayed;
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
         let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER as u64;
-        // One invalid frame counts as torn, as it would after a power failure, when the watermark lags.
+        // One invalid frame is treated as torn, as it would after a power failure, when the watermark lags.
         let is_ahead =
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
         let what = if file_length < reserved && !ends_in_zeros {
@@ -101,7 +101,7 @@ impl LogStore {
     }
 
     /// Makes room for a segment with this number. A file with unknown content is never removed.
-    pub(super) fn clear_away(&self, number: u64) -> io::Result<()> {
+    pub(super) fn remove_or_orphan(&self, number: u64) -> io::Result<()> {
         let directory = &self.options.directory;
         let is_blank = read(&*directory.open(number)?)?.iter().all(|byte| *byte == 0);
         if is_blank { directory.remove(number) } else { directory.orphan(number) }
@@ -114,14 +114,17 @@ impl LogStore {
             // The rest of a torn frame must not end up between later ones.
             file.write(extents.active.length, &vec![0; discarded])?;
             // After a failed sync the kernel may show a frame that it will never write.
-            tail.iter().try_for_each(|(offset, frame)| file.write(*offset, frame))?;
+            if let Some((offset, frame)) = &tail {
+                file.write(*offset, frame)?;
+            }
             file.sync_data()
         };
         repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
         for number in leftovers {
             let is_covered = number < extents.last();
-            let removed = if is_covered { self.options.directory.remove(number) } else { self.clear_away(number) };
-            let removed = self.witness().saw_unless_exhausted("remove", removed);
+            let removed =
+                if is_covered { self.options.directory.remove(number) } else { self.remove_or_orphan(number) };
+            let removed = self.witness().record_unless_exhausted("remove", removed);
             removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);

@@ -7,10 +7,10 @@ use lictor_base::time::Instant;
 use lictor_catalog::Status;
 use std::time::Duration;
 
-/// Penalty from which on a check is flapping.
-const FLAPPING: f64 = 2.5;
+/// Penalty at which a check starts flapping.
+const FLAPPING_THRESHOLD: f64 = 2.5;
 /// Penalty below which it is steady again.
-const STEADY: f64 = 1.0;
+const STEADY_THRESHOLD: f64 = 1.0;
 /// So a check is steady at most two half-lives after its last change.
 const PENALTY_MAX: f64 = 4.0;
 
@@ -26,15 +26,15 @@ pub struct Flaps {
 }
 
 impl Flaps {
-    /// Counts a result. Returns the worst status of late if the check is flapping.
+    /// Counts a result. Returns the worst recent status if the check is flapping.
     pub fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
         self.penalty *= (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2();
         self.at = now;
         if self.last.replace(status).is_some_and(|last| last != status) {
             self.penalty = (self.penalty + 1.0).min(PENALTY_MAX);
         }
-        self.flapping = self.penalty >= if self.flapping { STEADY } else { FLAPPING };
-        self.worst = if self.penalty >= STEADY { self.worst.max(status) } else { status };
+        self.flapping = self.penalty >= if self.flapping { STEADY_THRESHOLD } else { FLAPPING_THRESHOLD };
+        self.worst = if self.penalty >= STEADY_THRESHOLD { self.worst.max(status) } else { status };
         self.flapping.then_some(self.worst)
     }
 }

@@ -1,6 +1,6 @@
 //! Connects the [`Verifier`](crate::server::verifier::Verifier) to the replica, the disk and the operator.
 
-use super::{INTEGRITY, Role};
+use super::{INTEGRITY_BATCH, Role};
 use crate::effect::{Effect, Job};
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::Diverging;
@@ -59,7 +59,8 @@ impl Role {
         }
     }
 
-    /// Follows the replica's turn, so that the entries that confirm a log reach the disk before the confirmation.
+    /// Must run after the replica's turn, so that the entries that confirm a log reach the disk before the
+    /// confirmation.
     pub(super) fn verify(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let (Some(replica), Some(cluster)) = (&mut self.replica, self.cluster) else { return Ok(()) };
         let before = self.verifier.integrity();
@@ -124,5 +125,5 @@ fn unreported_end(members: &[Member], server: EngineId) -> Option<LogEnd> {
 }
 
 fn persist(integrity: Integrity) -> Effect {
-    Effect::Store(Job { batch: INTEGRITY, writes: vec![Write::Integrity(integrity)], sync: true, state: None })
+    Effect::Store(Job { batch: INTEGRITY_BATCH, writes: vec![Write::Integrity(integrity)], sync: true, state: None })
 }

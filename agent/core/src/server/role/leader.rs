@@ -1,0 +1,137 @@
+//! The leader's periodic work: it makes the catalog match gossip, and the voters match the live servers.
+
+use super::{FULL_PASS_INTERVAL, Role, SHORT_PASS_INTERVAL};
+use crate::effect::Effect;
+use crate::server::replica::Diverging;
+use crate::server::tags::ServerTags;
+use crate::server::voters::Progress;
+use lictor_base::time::Instant;
+use lictor_catalog::command::SEGMENTS_LEVEL;
+use lictor_catalog::model::ServerState;
+use lictor_catalog::{Autopilot, Command, Index, Store};
+use lictor_gossip::{Member, MemberStatus};
+use std::time::Duration;
+
+/// Pause between two slices of one pass.
+const SLICE_DELAY: Duration = Duration::from_millis(1);
+/// How far the time of day in the log may be off, in ms.
+const CLOCK_SKEW_MAX_MS: u64 = 10_000;
+/// Maximum number of writes in one pass; the next pass continues.
+const PASS_WRITES_MAX: usize = 256;
+
+impl Role {
+    /// One pass of the leader's work.
+    pub(super) fn run_leader_pass(&mut self, now: Instant) {
+        let Some(replica) = &self.replica else { return };
+        // The store does not show the last pass yet, so the same commands would be proposed again.
+        if replica.status().applied < self.last_proposed {
+            self.next_pass = now + crate::server::replica::TICK;
+            return;
+        }
+        let commands = self.pass_commands(now);
+        let finished = self.reconciler.is_finished();
+        let Some(replica) = &mut self.replica else { return };
+        let mut has_more_work = commands.len() > PASS_WRITES_MAX;
+        for command in commands.into_iter().take(PASS_WRITES_MAX) {
+            match replica.propose(command, now) {
+                Ok((index, _)) => self.last_proposed = index,
+                Err(_) => {
+                    has_more_work = true;
+                    break;
+                }
+            }
+        }
+        if has_more_work {
+            self.reconciler.look_again();
+        } else if !finished {
+            self.next_pass = now + SLICE_DELAY;
+            return;
+        }
+        let leaves = |member: &Member| {
+            member.status == MemberStatus::Alive && ServerTags::of(member).is_some_and(|tags| tags.leaving)
+        };
+        has_more_work |= !finished
+            || replica.status().changing
+            || !replica.status().members.learners.is_empty()
+            || self.members.iter().any(leaves);
+        has_more_work |= self.update_configuration(now);
+        let next = now + if has_more_work { SHORT_PASS_INTERVAL } else { FULL_PASS_INTERVAL };
+        self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS_INTERVAL)));
+    }
+
+    /// Proposes the next change of voters and learners, if one is due. Returns whether to look again soon.
+    fn update_configuration(&mut self, now: Instant) -> bool {
+        let Some(cluster) = self.cluster else { return false };
+        let Some(replica) = self.replica.as_mut().filter(|replica| !replica.status().changing) else { return false };
+        let status = replica.status().clone();
+        let rules = replica.store().autopilot();
+        let progress = Progress { committed: status.committed, matched: &status.progress, rules };
+        let datacenter = &self.config.datacenter;
+        let voters = status.members.voters.iter().map(|voter| voter.engine);
+        // Below this level, a voter that is down holds the level back so that its release can still start.
+        let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
+        self.electorate
+            .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
+        let Some(target) = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress)
+        else {
+            return self.electorate.has_failed_voter();
+        };
+        match replica.change(&target) {
+            Ok(()) => tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers"),
+            Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
+        }
+        true
+    }
+
+    /// What the leader writes in this pass, the most urgent first.
+    fn pass_commands(&mut self, now: Instant) -> Vec<Command> {
+        self.watch_upgrade(now);
+        let Some(replica) = &self.replica else { return Vec::new() };
+        let store = replica.store();
+        let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
+        self.reconciler.unix_ms = unix_ms;
+        let clock = || replica.log_time(now).and_then(|log_ms| clock_command(store, log_ms, unix_ms));
+        // Changes of status get their timestamps from this clock, so it is set first.
+        let mut commands: Vec<Command> =
+            if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
+        commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
+        if self.reconciler.is_finished() {
+            let level = self.next_feature_level(now);
+            commands.extend(level.map(Command::FeatureLevel));
+            commands.extend(autopilot_command(store, &self.config.autopilot));
+            if level.is_some_and(|level| level >= 2) {
+                commands.extend(clock());
+            }
+        }
+        commands
+    }
+
+    /// Writes the state of each server to the log, so that any server can report it without a leader.
+    pub(super) fn report_server_states(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+        let Some(replica) = &mut self.replica else { return Ok(()) };
+        let commands = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
+        if commands.is_empty() {
+            return Ok(());
+        }
+        for command in commands {
+            let leads = matches!(command, Command::Server { state: ServerState::Leads, .. });
+            if replica.propose(command, now).is_err() && leads {
+                self.reports.lost();
+            }
+        }
+        replica.finish(now, effects)
+    }
+}
+
+/// The configured autopilot settings, unless some are stored already. Defaults need no entry.
+fn autopilot_command(store: &Store, configured: &Autopilot) -> Option<Command> {
+    let unset = store.autopilot().create_index == Index(0);
+    let command = || Command::Autopilot { settings: Box::new(configured.clone()), cas: Some(Index(0)) };
+    (unset && *configured != Autopilot::default()).then(command)
+}
+
+/// Corrects the log's wall clock if it is far off, as happens because log time stops while there is no leader.
+fn clock_command(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
+    let zero_ms = unix_ms.saturating_sub(log_ms);
+    (store.clock().abs_diff(zero_ms) > CLOCK_SKEW_MAX_MS).then_some(Command::Clock(zero_ms))
+}

@@ -1,0 +1,111 @@
+//! Compares one unit of local state with the catalog, and delays changes that affect only the output of a check.
+
+use super::diff::ServiceDiff;
+use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node};
+use super::{Sync, Unit, scale};
+use crate::credential::Credential;
+use crate::state::{Key, Local};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::command::{Command, Register};
+use lictor_catalog::health::is_refusal;
+use lictor_catalog::{Check, Node, NodeCoordinate, Status};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between full syncs while the feature level is too low for the named ports of a service.
+const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
+const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
+
+impl Sync {
+    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None`
+    /// if they match, or if it has to wait for the next full sync.
+    pub(super) fn next_write(
+        &mut self,
+        now: Instant,
+        unit: &Unit,
+        local: &Local,
+        remote: &RemoteState,
+        rng: &mut Rng,
+    ) -> Option<(Command, Credential)> {
+        let node = local.node();
+        let command = match unit {
+            Unit::Node if remote.node.as_ref().is_some_and(|remote_row| same_node(node, remote_row)) => return None,
+            Unit::Node => {
+                let node = Node::clone(node);
+                Command::Register(Box::new(Register {
+                    node,
+                    skip_node_update: false,
+                    service: None,
+                    checks: Vec::new(),
+                }))
+            }
+            Unit::Coordinate if !remote.has_node(node) => return None,
+            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
+            Unit::Coordinate => {
+                let coordinate = self
+                    .coordinate
+                    .filter(|coordinate| is_coordinate_outdated(coordinate, remote.coordinate.as_ref()))?;
+                Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
+            }
+            Unit::Service(key) => {
+                if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
+                    self.schedule_full_sync(now + self.level_delay);
+                    self.level_delay = LEVEL_INTERVAL;
+                }
+                let mut changed_checks = Vec::new();
+                for check in local.checks_of(key) {
+                    let local_row = &local.checks[check];
+                    let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+                    if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
+                        changed_checks.push(local_row);
+                    }
+                }
+                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
+                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
+            }
+        };
+        (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
+    }
+
+    /// Whether a check must be pushed now. If only its output has changed, that may wait.
+    fn is_check_due(
+        &mut self,
+        now: Instant,
+        service: &Key,
+        check: &Key,
+        local_row: &Check,
+        remote_row: Option<&Arc<Check>>,
+        rng: &mut Rng,
+    ) -> bool {
+        let at = (Arc::clone(service), Arc::clone(check));
+        let Some(remote_row) = remote_row.filter(|remote_row| same_check_but_output(local_row, remote_row)) else {
+            return true;
+        };
+        if local_row.output == remote_row.output {
+            self.delayed_outputs.remove(&at);
+            return false;
+        }
+        // The catalog does not retain an instance that refuses connections, so it must learn of that at once.
+        if is_refusal(&local_row.kind, &local_row.output) && !is_refusal(&remote_row.kind, &remote_row.output) {
+            return true;
+        }
+        let interval = self.options.check_update_interval;
+        match self.delayed_outputs.until.get(&at) {
+            Some(until) => *until <= now,
+            // The first output is not delayed, since people look for it after a registration.
+            None if interval.is_zero() || remote_row.output.is_empty() => true,
+            None => {
+                let delay = interval / 2 + rng.span(interval);
+                let delay = match local_row.status {
+                    Status::Passing => delay,
+                    // Operators need the reason of a failure soon.
+                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * scale(self.members)),
+                };
+                self.delayed_outputs.insert(at, now + delay);
+                false
+            }
+        }
+    }
+}
