@@ -1,5 +1,4 @@
-//! Checks whether a member is alive: three pings and a dial, one verdict after a second. Owns the running checks and
-//! acts on their verdicts.
+//! Liveness checks outside SWIM's probe cycle: three UDP pings and one over TCP, with a result within a second.
 
 use super::core::Gossip;
 use super::exchange::Errand;
@@ -22,17 +21,18 @@ const SWEEP_PERIODS: u32 = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Another member suspects it at this incarnation: does this agent agree?
+    /// Another member suspects the target at this incarnation, and this agent may confirm it.
     Confirm(u16),
-    /// This agent suspects it at this incarnation: is it still silent, while its machine says that nothing listens?
+    /// This agent suspects the target at this incarnation. If its machine refuses connections, the process has exited
+    /// and the suspicion can end early.
     Ended(u16),
-    /// Several others have failed: has it too?
+    /// Several other members have failed, so the target may have too.
     Sweep,
     /// It holds the id or the name of an agent that wants to join.
     Holder,
     /// It has this agent's id and a later counter, at another address.
     Rival,
-    /// It failed, and now says that it is back: can it be reached?
+    /// The target had failed and has sent a message again, but may still be unreachable.
     Return,
 }
 
@@ -103,7 +103,7 @@ impl Gossip {
         self.checks.retain(|_, check| (check.purpose, check.target) != (Purpose::Sweep, who));
     }
 
-    /// The dial of a check was answered. A missing answer decides nothing: a firewall may let only UDP through.
+    /// The dial of a check was answered. A missing response decides nothing: a firewall may let only UDP through.
     pub(super) fn check_dialled(&mut self, now: Instant, number: u64, from: Identity, incarnation: u16) {
         let Some(check) = self.checks.get(&number).filter(|check| check.target.id == from.id) else { return };
         if let Purpose::Confirm(suspected) | Purpose::Ended(suspected) = check.purpose
@@ -118,7 +118,7 @@ impl Gossip {
         let Some(Check { target, purpose, is_refused, .. }) = self.checks.remove(&number) else { return };
         match (purpose, lives) {
             (Purpose::Confirm(_) | Purpose::Ended(_) | Purpose::Sweep, true) | (Purpose::Return, false) => {}
-            // The kernel accepts connections for a process that is paused or slow, so that one keeps its time.
+            // The kernel accepts connections for a paused or slow process, which therefore gets its full timeout.
             (Purpose::Ended(incarnation), false) => {
                 let is_confirmed = self.suspicions.get(&target.id).is_some_and(Suspicion::is_confirmed);
                 if is_refused && is_confirmed && self.is_suspect(&target, incarnation) {
@@ -143,6 +143,7 @@ impl Gossip {
         }
     }
 
+    /// Suspects a member that this agent failed to reach, with this agent as an accuser.
     pub(super) fn found_silent(&mut self, now: Instant, who: Identity) {
         let known = self.table.get(who.id).filter(|known| known.who == who);
         if let Some(incarnation) = known.map(|known| known.incarnation) {

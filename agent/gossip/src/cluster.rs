@@ -1,7 +1,7 @@
-//! Keeps clusters apart. Packets, requests and cards name their cluster, and nothing is merged from another one.
+//! Keeps clusters apart. Packets, requests and metadata name their cluster, and nothing is merged from another one.
 //!
-//! An agent without a cluster takes that of the members that it is joined with. Earlier releases name a cluster only in
-//! the cards of servers, and may pass on members of another one: those are recognized by their cards.
+//! An agent without a cluster adopts that of the members it joins. Earlier releases name a cluster only in the metadata
+//! of servers, and may gossip about members of another one; their metadata identifies those.
 
 use super::core::Gossip;
 use super::exchange::Errand;
@@ -31,7 +31,8 @@ pub(super) struct OwnCluster {
 }
 
 impl Gossip {
-    /// Takes what the last run has stored, before the first join. A server's log has precedence.
+    /// Restores what the last run persisted. Call it before the first join. The cluster in a server's log takes
+    /// precedence.
     #[doc(hidden)]
     pub fn remember(
         &mut self,
@@ -45,7 +46,7 @@ impl Gossip {
         self.adopt(now, lineage);
     }
 
-    /// Follows [`Self::remember`]. Other clusters cannot take this agent in before it has tried these names.
+    /// Call it after [`Self::remember`]. No other cluster can adopt this agent before it has tried these names.
     #[doc(hidden)]
     pub fn set_retry_join(&mut self, names: &[String]) {
         self.cluster.awaits_join = !names.is_empty();
@@ -67,7 +68,7 @@ impl Gossip {
         list.into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse).collect()
     }
 
-    /// Whether this agent is with the live servers of another cluster than that.
+    /// Whether this agent belongs to a cluster other than `lineage` that has live servers.
     #[doc(hidden)]
     pub fn excludes(&self, lineage: Lineage) -> bool {
         self.is_foreign(Some(lineage)) && self.has_servers()
@@ -99,7 +100,7 @@ impl Gossip {
         own.or_else(|| of_servers().min_by_key(|lineage| self.is_foreign(Some(*lineage))))
     }
 
-    /// Why an agent that has no cluster does not take that of a request.
+    /// Why an agent that has no cluster refuses to adopt that of a request.
     pub(super) fn declines(&self, sync: &Sync, origin: Origin) -> Option<JoinRefused> {
         let awaits_join = self.cluster.awaits_join && origin.kind != JoinKind::Explicit;
         // A new server would bootstrap among the client agents of another cluster.
@@ -148,7 +149,7 @@ impl Gossip {
         }
     }
 
-    /// Takes a cluster if this agent has none.
+    /// Adopts a cluster if this agent has none.
     pub(super) fn adopt(&mut self, now: Instant, lineage: Option<Lineage>) {
         if let (None, Some(lineage)) = (self.cluster.lineage, lineage) {
             self.set_lineage(now, lineage);
@@ -173,8 +174,8 @@ impl Gossip {
         }
     }
 
-    /// A member whose card names another cluster has left this one. Only the card is passed on: an earlier release
-    /// would carry news of a leave or a failure into that cluster.
+    /// Treats a member whose metadata names another cluster as having left. Only the metadata is rebroadcast: an
+    /// earlier release would carry a leave or a failure into that cluster.
     pub(super) fn classify(&mut self, now: Instant, card: &Card) {
         self.table.foreign.remove(&card.id);
         if !self.is_foreign(card.lineage()) {
@@ -202,7 +203,9 @@ impl Gossip {
         self.table = Table::default();
         self.events = Events::default();
         self.dials.retain(|_, dial| matches!(dial.errand, Errand::Join { .. } | Errand::Keys { .. }));
-        self.merges.iter_mut().for_each(|merge| merge.discard());
+        for merge in self.merges.iter_mut() {
+            merge.discard();
+        }
         self.cluster.remembered.clear();
         self.links.clear();
         self.suspicions.clear();

@@ -1,4 +1,4 @@
-//! The settings of membership. Owns their defaults; reads no file.
+//! The gossip configuration and its defaults.
 
 use super::keyring::Key;
 use ipnet::IpNet;
@@ -12,12 +12,12 @@ pub struct GossipConfig {
     pub label: String,
     /// Networks that members may come from (`serf_lan_allowed_cidrs`); all if empty.
     pub allowed: Vec<IpNet>,
-    /// 16, 24 or 32 bytes choose AES-128, -192 or -256. The first one seals.
+    /// 16, 24 or 32 bytes select AES-128, -192 or -256. The first is the primary key, which encrypts.
     pub keys: Vec<Key>,
-    /// Twelve bytes from the operating system's source of randomness, new at each start: where the nonces begin.
+    /// The first nonce. It must come from the operating system's RNG, and be new at each start.
     pub nonce_seed: [u8; 12],
     pub probe_period: Duration,
-    /// How long a direct probe may take before others, and TCP, are asked.
+    /// How long to wait for an ack before the indirect probes and the TCP fallback start.
     pub probe_timeout: Duration,
     /// A suspect has at least this long to refute; more in larger clusters.
     pub suspicion_min: Duration,

@@ -1,5 +1,5 @@
-//! [`Gossip`]: its state, its public methods, and what every call ends with. The parts that talk to foca are in `swim`,
-//! to peers over TCP in `exchange`, and joins in `join`.
+//! The state and the public methods of [`Gossip`]. `swim` drives foca, `exchange` talks to peers over TCP, and `join`
+//! handles joins.
 
 use super::check::{Check, Purpose};
 use super::cluster::OwnCluster;
@@ -37,15 +37,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Delay before urgent news is gossiped, instead of in the next round.
+/// Delay before an urgent broadcast is gossiped, instead of waiting for the next round.
 const URGENT: Duration = Duration::from_millis(10);
-/// Reconnects per period of an agent that knows no live member: it has no probes by which to notice the end of a cut.
+/// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
+/// healed.
 const RECONNECTS_ALONE: u32 = 6;
 /// Size of [`Item::Cluster`] with its length.
 const CLUSTER_ITEM: usize = 11;
+/// Interval and number of the gossip rounds that announce a leave.
 const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
 const FAREWELLS: u32 = 10;
-/// Maximum number of members that are told directly of a leave, before gossip spreads it.
+/// Maximum number of members that receive a leave message directly. Gossip carries it to the rest.
 const FAREWELL_DIRECT: usize = 64;
 /// Maximum number of members for which every change of the list is reported at once.
 const SMALL_LIST: usize = 128;
@@ -56,12 +58,12 @@ const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Servers report this many times as often, since they write the changes to the catalog.
 const SERVER_LIST_RATE: u32 = 10;
 
-/// Counts of errors, none of which is worth stopping for.
+/// Counters of errors that gossip tolerates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GossipCounts {
     /// Packets of another cluster, key or version, and packets that are not gossip at all.
     pub packets_refused: u64,
-    /// Packets that opened but could not be read or were refused by the protocol.
+    /// Packets that were decrypted, but could not be decoded or violated the protocol.
     pub packets_malformed: u64,
     /// Requests over TCP that were refused: of another cluster or key, unreadable, or not allowed.
     pub requests_refused: u64,
@@ -80,23 +82,26 @@ pub(super) enum Phase {
 
 pub(super) type Swimmer = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
 
-/// Membership of one agent in one cluster, as a value: packets, answers and time go in, outputs come out.
+/// The membership protocol of one agent, as a state machine without I/O: packets, responses and time go in, [`Output`]s
+/// come out.
 pub struct Gossip {
     pub(super) config: GossipConfig,
     pub(super) swim_config: foca::Config,
     pub(super) swim: Swimmer,
     /// This agent's incarnation, as in the last packet that foca wrote.
     pub(super) incarnation: u16,
+    /// This agent's own name and tags.
     pub(super) card: Card,
     pub(super) table: Table,
     pub(super) comparison: Comparison,
     pub(super) cluster: OwnCluster,
     pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
-    /// Members that foca knows.
+    /// The members that foca probes: see `sample`.
     pub(super) probed: Vec<Identity>,
-    /// News about the state of members, which travels in foca's part of a packet.
+    /// Pending SWIM updates (alive, suspect, down), piggybacked on foca's messages.
     pub(super) news: Queue,
+    /// Pending broadcasts of our own items: metadata, leaves, suspect messages and user events.
     pub(super) queue: Queue,
     pub(super) events: Events,
     pub(super) seal: Seal,
@@ -108,24 +113,26 @@ pub struct Gossip {
     pub(super) dials: BTreeMap<u64, Dialing>,
     pub(super) checks: BTreeMap<u64, Check>,
     pub(super) next_sweep: Instant,
-    /// Verdicts of checks on holders of a name or id: when, and whether the holder is alive.
+    /// Recent results of checks on members whose name or ID a joiner claims: when, and whether the member was alive.
     pub(super) verdicts: BTreeMap<Identity, (Instant, bool)>,
     pub(super) tickets: BTreeMap<u64, Ticket>,
     pub(super) merges: VecDeque<Merge>,
-    /// Orders about keys, by their tickets.
+    /// Keyring operations in progress, by ticket.
     pub(super) rekeying: BTreeMap<u64, Rekeying>,
-    /// The member that may change the keys next, and how long it may take.
+    /// The member whose keyring change this agent has agreed to, and when that reservation expires.
     pub(super) promised: Option<(Uuid, Instant)>,
     pub(super) phase: Phase,
     pub(super) rng: Rng,
-    /// Numbers dials and checks.
+    /// The last ID that was given to a dial or a check.
     pub(super) numbered: u64,
+    /// Members whose entries changed during the current call; [`Self::flush`] processes them.
     pub(super) touched: BTreeSet<Uuid>,
+    /// Whether the next gossip round should start almost at once.
     pub(super) urgent: bool,
     next_gossip: Option<Instant>,
     /// The list differs from the one that was last reported.
     changed: bool,
-    /// When it may be reported again; `None`: at once.
+    /// Earliest time of the next report of the list; `None`: at once.
     pub(super) list_at: Option<Instant>,
     pub(super) out: Vec<Output>,
     pub(super) counts: GossipCounts,
@@ -229,7 +236,7 @@ impl Gossip {
         Some(if id == self.card.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
     }
 
-    /// The current identity of this agent; the counter rises when it was declared dead and came back.
+    /// The current identity of this agent. Its counter rises whenever the agent rejoins after it was declared dead.
     pub fn me(&self) -> Identity {
         *self.swim.identity()
     }
@@ -269,12 +276,12 @@ impl Gossip {
         std::mem::take(&mut self.out)
     }
 
-    /// When [`Self::timer`] wants to be called next.
+    /// When [`Self::timer`] must be called next.
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.deadline()
     }
 
-    /// Does what is due.
+    /// Runs all timers that have expired.
     pub fn timer(&mut self, now: Instant) {
         while let Some(task) = self.timers.due(now) {
             self.perform(now, task);
@@ -287,6 +294,7 @@ impl Gossip {
             Task::Farewell(said) => self.farewell(now, said),
             Task::Dial(dial) => self.dial_timed_out(now, dial),
             Task::List => self.list_at = self.list_at.filter(|at| *at > now),
+            // The remaining tasks stop once this agent has begun to leave.
             _ if self.phase != Phase::Present => {}
             Task::Swim(timer) => self.swim_timer(now, timer),
             Task::Gossip => {
@@ -328,7 +336,7 @@ impl Gossip {
         }
     }
 
-    /// Replaces our own tags, everywhere.
+    /// Replaces this agent's tags and broadcasts them.
     pub fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
         self.retag(tags);
         if let Some(lineage) = self.card.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
@@ -363,7 +371,7 @@ impl Gossip {
         self.timers.set(now, Task::Farewell(0));
     }
 
-    /// Tells some members directly. Returns the item.
+    /// Sends the leave message directly to some members, and returns it encoded.
     pub(super) fn announce_leave(&mut self) -> Vec<u8> {
         let left = Left { id: self.card.id, counter: self.me().counter, forced: false, prune: false };
         let item = wire::write(&Item::Left(left));
@@ -404,7 +412,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// A member left, or is to be treated as if it had. Passed on if it is news.
+    /// Handles a voluntary or forced leave, and rebroadcasts it if it is new.
     pub(super) fn take_left(&mut self, now: Instant, left: Left) {
         let Some(entry) = self.table.entries.get_mut(&left.id) else { return };
         let known = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
@@ -425,7 +433,7 @@ impl Gossip {
         self.urgent = true;
     }
 
-    /// Queues a card for gossip. One that is too large for a packet travels by push/pull only.
+    /// Queues a member's metadata for broadcast. If it is too large for a packet, only push/pull spreads it.
     pub(super) fn publish(&mut self, card: &Card) {
         let bytes = wire::write(&Item::Card(card.clone()));
         let room = self.packet_room().saturating_sub(2 + CLUSTER_ITEM + self.swim_config.max_packet_size.get());
@@ -440,7 +448,7 @@ impl Gossip {
         self.config.packet_size_max.saturating_sub(self.seal.overhead())
     }
 
-    /// How often each item is sent: memberlist's 4 x ceil(log10(n + 1)).
+    /// How often each broadcast is transmitted: memberlist's 4 x ceil(log10(n + 1)).
     pub(super) fn transmissions(&self) -> u32 {
         4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
     }
@@ -449,7 +457,9 @@ impl Gossip {
         for id in members {
             self.comparison.note_change(now);
             self.vivaldi.forget(id);
-            self.coordinates.as_mut().and_then(|coordinates| coordinates.remove(&id));
+            if let Some(coordinates) = &mut self.coordinates {
+                coordinates.remove(&id);
+            }
             if let Some(member) = self.table.remove(id) {
                 self.changed = true;
                 self.out.push(Output::Event(MemberEvent::Reaped(member)));
@@ -463,7 +473,8 @@ impl Gossip {
         self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
     }
 
-    /// Ends every call: processes the members that it touched and schedules gossip if anything waits.
+    /// Runs at the end of every call: processes the changed members, and schedules a gossip round if broadcasts are
+    /// pending.
     pub(super) fn flush(&mut self, now: Instant) {
         while let Some(id) = self.touched.pop_first() {
             self.comparison.note_change(now);
@@ -531,9 +542,11 @@ impl Gossip {
         self.compare_names(now, id);
     }
 
-    /// A name belongs to one member. If one holder is alive, those that failed or left are removed from the list, and
-    /// so is an earlier start at the same address, where two agents cannot listen: its data directory was emptied. Two
-    /// live holders at different addresses are reported.
+    /// Enforces that a name belongs to one member.
+    ///
+    /// A live holder displaces those that failed or left. Two live holders at one address are a restart with an emptied
+    /// data directory, so the earlier one is removed. Two live holders at different addresses are reported as a
+    /// conflict.
     fn compare_names(&mut self, now: Instant, id: Uuid) {
         let Some(name) = self.table.shown(id).map(|member| member.name.clone()) else { return };
         let mut holders: Vec<(Identity, bool)> =

@@ -102,7 +102,9 @@ impl Symptoms {
             Reply::Refused(why) if has_room => {
                 self.refused_joiners.insert(joiner, (now, name.clone(), why.clone()));
             }
-            Reply::State(_) => drop(self.refused_joiners.remove(&joiner)),
+            Reply::State(_) => {
+                self.refused_joiners.remove(&joiner);
+            }
             _ => {}
         }
     }

@@ -1,5 +1,6 @@
-//! Compares lists of members by the digests beside acks. Equal lists need no push/pull, and one that lacks a live member gets
-//! it early. Earlier releases skip the item and send none, so with them push/pull stays periodic.
+//! Compares member lists by the digests that are piggybacked on acks. Equal lists skip the periodic push/pull, and a
+//! list that lacks a live member triggers an early one. Earlier releases send no digest, so with them push/pull stays
+//! periodic.
 
 use super::core::Gossip;
 use super::identity::{Identity, WireState};
@@ -9,25 +10,28 @@ use serde::Serialize;
 
 /// A list that has changed within this many probe periods has no digest: gossip is still at work.
 const SETTLING_PERIODS: u32 = 2;
-/// With so many other digests in a row, it is probably this list that is wrong.
+/// After this many differing digests in a row, the local list is probably the wrong one.
 const MISMATCHES_MIN: u32 = 3;
-/// An agent may wait for one more with each so many members. That bounds the rate of the whole cluster.
+/// The threshold rises by up to one for each this many members, which bounds the rate of repairs in the whole cluster.
 const MEMBERS_PER_MISMATCH: usize = 128;
-/// Early push/pulls for one list. Some differences last, such as those of allowed networks.
+/// Maximum number of early push/pulls for one list. Some differences are permanent, such as those caused by allowed
+/// networks.
 const REPAIRS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     changed: Instant,
-    /// Of the other members, since it takes a pass over all of them.
+    /// The digest of the other members, cached because it takes a pass over all of them.
     others: Option<Digest>,
-    /// The digest beside the last ack.
+    /// The digest that came with the last ack.
     received: Option<Digest>,
     /// The clock of user events at the last periodic push/pull.
     event_clock: u64,
     mismatches: u32,
-    /// The digest of the live members at the last early push/pull, and how many there were for it.
-    repairs: (u32, u32),
+    /// The digest of the live members at the last early push/pull.
+    repaired_digest: u32,
+    /// Number of early push/pulls for that digest.
+    repairs: u32,
 }
 
 impl Comparison {
@@ -39,7 +43,7 @@ impl Comparison {
 }
 
 impl Digest {
-    /// The order of rows has no effect, since each agent keeps its own apart.
+    /// Adds a member. The sum does not depend on the order, because each agent adds its own row last.
     fn with_member(self, who: Identity, card: Option<&Card>, state: MemberState) -> Self {
         let start = (who, card.map(Card::age));
         let live = if matches!(state, MemberState::Live(..)) { checksum(&start) } else { 0 };
@@ -81,18 +85,19 @@ impl Gossip {
         })
     }
 
-    /// Takes what came beside an ack.
+    /// Compares the digest of an ack with the local one, and starts a push/pull after repeated mismatches.
     pub(super) fn compare_lists(&mut self, now: Instant, with: Identity, theirs: Option<Digest>) {
         self.comparison.received = theirs;
         let Some((own, theirs)) = self.digest(now).zip(theirs) else { return };
         let spread = 1 + (self.table.living() / MEMBERS_PER_MISMATCH) as u32;
         let needed = MISMATCHES_MIN + checksum(&self.card.id) % spread;
-        let Comparison { mismatches, repairs, .. } = &mut self.comparison;
+        let Comparison { mismatches, repaired_digest, repairs, .. } = &mut self.comparison;
         *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
-        let count = if repairs.0 == own.live { repairs.1 } else { 0 };
+        let count = if *repaired_digest == own.live { *repairs } else { 0 };
         if *mismatches >= needed && count < REPAIRS_MAX {
             *mismatches = 0;
-            *repairs = (own.live, count + 1);
+            *repaired_digest = own.live;
+            *repairs = count + 1;
             self.sync(now, with.id, with.address, false);
         }
     }
@@ -100,8 +105,8 @@ impl Gossip {
     /// The member that was probed last is as random as the partner of a push/pull. Each ack saves at most one.
     pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
         // The clock does not show that an event before the last is missing.
-        let has_events =
-            std::mem::replace(&mut self.comparison.event_clock, self.events.clock()) != self.events.clock();
+        let has_events = self.comparison.event_clock != self.events.clock();
+        self.comparison.event_clock = self.events.clock();
         self.comparison.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))
     }
 }

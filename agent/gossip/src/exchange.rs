@@ -1,5 +1,4 @@
-//! TCP: outgoing dials, incoming requests, push/pull between two members, the fallback probe. Owns the open dials;
-//! opens no connection.
+//! Requests and responses over TCP: push/pull and the fallback probe. The host opens the connections.
 
 use super::core::{Gossip, Phase};
 use super::identity::{Identity, WireState};
@@ -26,8 +25,8 @@ pub(super) enum Errand {
         to: SocketAddr,
         tries: u32,
     },
-    /// `again`: the second attempt, after this agent came back from the dead in the first one, or after another agent
-    /// than the intended one answered.
+    /// `is_retry` marks the second attempt, made if the first one gave this agent a new identity or reached another
+    /// agent than intended.
     Sync {
         target: Uuid,
         with: SocketAddr,
@@ -53,7 +52,7 @@ pub(super) struct Dialing {
 }
 
 impl Gossip {
-    /// Asks the host to dial. False when too many dials are open.
+    /// Has the host send a request. Returns `false` if too many dials are open.
     pub(super) fn dial(&mut self, now: Instant, to: SocketAddr, errand: Errand, ask: Ask) -> bool {
         if self.dials.len() >= self.config.dials_max {
             self.counts.dials_dropped += 1;
@@ -65,7 +64,7 @@ impl Gossip {
         // Keys never travel in plain text.
         let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
         let kind = if let Errand::Join { ticket, .. } = errand { self.kind_of(ticket) } else { JoinKind::Remembered };
-        // Probes are frequent, and the servers take a pass over all members.
+        // Skipped for the frequent probes, since finding the servers takes a pass over all members.
         let has_servers = !matches!(ask, Ask::Ping { .. } | Ask::Keys { .. }) && self.has_servers();
         let origin = Origin { kind, lineage: self.cluster.lineage, has_servers };
         let payload = wire::write(&(Numbered { number, content: ask }, origin));
@@ -103,7 +102,7 @@ impl Gossip {
                 _ => {}
             },
             Errand::Fallback { target, number } => self.fallback_answered(now, target, number, reply),
-            Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, (id, name), reply),
+            Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, id, name, reply),
             Errand::Link(to) => self.link_answered(now, to, reply),
             Errand::Check(check) => match reply {
                 Ok(Reply::Pong { from, incarnation }) => self.check_dialled(now, check, from, incarnation),
@@ -143,8 +142,8 @@ impl Gossip {
         }
     }
 
-    /// Takes a peer's request over TCP and returns the answer to write back. The sender's address is in the request,
-    /// since behind address translation it differs from that of the connection.
+    /// Handles a peer's request over TCP and returns the response. The sender's address is in the request, since behind
+    /// NAT it differs from that of the connection.
     pub fn request(&mut self, now: Instant, body: &[u8]) -> Bytes {
         let opened = if body.len() > self.config.body_size_max {
             Err(Unopened::Truncated)
@@ -214,7 +213,7 @@ impl Gossip {
                 if self.is_joining() {
                     return Reply::Wait;
                 }
-                // A single row means that the sender only lacks this agent's card.
+                // A single row means that the sender only lacks this agent's metadata.
                 let all = sync.rows.len() > 1;
                 self.merge_request(now, sync);
                 Reply::State(if all { self.state(now) } else { self.own_state(now) })
@@ -251,7 +250,7 @@ impl Gossip {
         }
     }
 
-    /// Why this push/pull belongs to another datacenter or pool.
+    /// The refusal for a push/pull from another datacenter or with another label.
     pub(super) fn foreign(&self, sync: &Sync) -> Option<JoinRefused> {
         let Sync { datacenter, label, .. } = sync;
         // `ours` and `theirs` are from the point of view of the agent that is refused.
@@ -262,13 +261,13 @@ impl Gossip {
             .then(|| JoinRefused::Label { theirs: self.config.label.clone(), ours: label.clone() })
     }
 
-    /// Exchanges everything with a random live member.
+    /// Starts a push/pull with a random live member.
     pub(super) fn push_pull(&mut self, now: Instant) {
         let live: Vec<Identity> = self.table.live().map(|entry| entry.who).collect();
         self.sync_with_one(now, &live);
     }
 
-    /// Dials a random dead member: if it was only cut off, both sides heal from here.
+    /// Starts a push/pull with a random dead member, which heals a partition on both sides.
     pub(super) fn reconnect(&mut self, now: Instant) {
         let dead = |entry: &&Entry| !entry.is_live() && !entry.has_left() && !entry.pruned;
         let dead: Vec<Identity> = self.table.entries.values().filter(dead).map(|entry| entry.who).collect();
@@ -287,8 +286,8 @@ impl Gossip {
         self.dial(now, with, Errand::Sync { target, with, again }, ask);
     }
 
-    /// Another agent listens at this member's address. If it has the same name, it may be the same machine with an
-    /// emptied data directory. It refuses if it has another cluster, or a `retry_join` of its own.
+    /// Starts a push/pull with the agent that now listens at this member's address. If it has the same name, it may be
+    /// the same machine with an emptied data directory. It refuses if it has another cluster, or its own `retry_join`.
     fn meet_heir(&mut self, now: Instant, former: Uuid) {
         let (Some(entry), Some(card)) = (self.table.get(former), self.table.cards.get(&former)) else { return };
         let with = entry.who.address;
@@ -297,14 +296,14 @@ impl Gossip {
         self.dial(now, with, Errand::Sync { target: former, with, again: true }, ask);
     }
 
-    /// Asks a member for its own card if gossip has not brought it.
+    /// Requests a member's metadata if gossip has not delivered it.
     pub(super) fn fetch(&mut self, now: Instant, id: Uuid) {
         let Some(entry) = self.table.get(id).filter(|entry| entry.is_live()) else { return };
         if self.table.cards.contains_key(&id) {
             return;
         }
         let with = entry.who.address;
-        // In a small cluster, everything is compared at this opportunity.
+        // In a small cluster, a full push/pull costs little more.
         let small = self.table.entries.len() <= SLICE;
         let sync = if small { self.state(now) } else { self.own_state(now) };
         let ask = Ask::Sync { target: id, sync };
@@ -319,7 +318,10 @@ impl Gossip {
             return;
         }
         if self.is_foreign(self.lineage_of(&sync)) {
-            return sync.sender().into_iter().for_each(|card| self.take_card(now, card, true));
+            if let Some(card) = sync.sender() {
+                self.take_card(now, card, true);
+            }
+            return;
         }
         let before = self.me();
         let target = sync.from.id;
@@ -330,14 +332,14 @@ impl Gossip {
         }
     }
 
-    /// What this agent knows of itself.
+    /// The state of a push/pull with only this agent's own row.
     pub(super) fn own_state(&self, now: Instant) -> Sync {
         let mut sync = self.state_of(now, std::iter::empty());
         sync.events.clear();
         sync
     }
 
-    /// Everything that this agent knows, itself first.
+    /// The full local state for a push/pull, this agent's row first.
     pub(super) fn state(&self, now: Instant) -> Sync {
         self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.who)))
     }
@@ -405,7 +407,7 @@ impl Gossip {
         }
     }
 
-    /// A member itself said that it is alive.
+    /// Marks a member as alive after a response from that member itself.
     pub(super) fn hear_alive(&mut self, now: Instant, who: Identity, incarnation: u16) {
         self.hear(now, Life::new(who, incarnation, State::Alive), true);
         self.review(now, who.id);

@@ -83,7 +83,7 @@ impl ClusterHistory {
         self.retry_join.is_some_and(|earlier| earlier != self.configured)
     }
 
-    /// Takes the members of a cluster that has a live server. Returns whether anything has changed.
+    /// Handles the members of a cluster that has a live server. Returns whether anything has changed.
     pub(crate) fn update<'a>(&mut self, members: impl Iterator<Item = &'a Member>) -> bool {
         let mut servers: Vec<_> =
             members.filter(|member| member.status != MemberStatus::Left && member.is_server()).collect();

@@ -11,7 +11,7 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity {
     pub id: Uuid,
-    /// `max(stored + 1, wall clock in ms)` at the start, plus one each time the member had to come back from the dead.
+    /// `max(stored + 1, wall clock in ms)` at the start, plus one for each rejoin after it was declared dead.
     pub counter: u64,
     /// Where it gossips, UDP and TCP.
     pub address: SocketAddr,
@@ -82,7 +82,7 @@ enum WireMessage {
 #[derive(Serialize, Deserialize)]
 struct WireMember(Identity, u16, WireState);
 
-/// foca's verdict on a member, as it travels.
+/// A member's SWIM state on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum WireState {
     Alive,
@@ -195,7 +195,7 @@ pub(super) fn update(member: &foca::Member<Identity>) -> Vec<u8> {
     written.map_or_else(|_no_room| Vec::new(), |()| bytes)
 }
 
-/// foca's part of a packet, taken apart.
+/// foca's part of a packet, decoded.
 pub struct Swim {
     pub header: Header<Identity>,
     pub updates: Vec<foca::Member<Identity>>,

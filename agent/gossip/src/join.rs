@@ -1,5 +1,5 @@
-//! Joining, from both sides. An agent asks to be let in before its first gossip packet; the member that it asks first
-//! checks whether its id or name has another live holder. Owns the running joins.
+//! Both sides of a join. An agent sends a join request before its first gossip packet. The receiver accepts it once it
+//! has checked that no other live member has the joiner's ID or name.
 
 mod foreign;
 
@@ -18,13 +18,13 @@ use std::time::Duration;
 
 const ADDRESSES_MAX: usize = 64;
 const TICKETS_MAX: usize = 16;
-/// Pause between two requests while the member checks the holders, and the maximum number of these pauses.
+/// Delay between join requests while the receiver checks for conflicts, and the maximum number of such retries.
 const WAIT: Duration = Duration::from_millis(300);
 const WAITS: u32 = 20;
-/// How long the verdict on a holder is valid.
+/// How long the result of a conflict check is valid.
 const VERDICT: Duration = Duration::from_secs(3);
 
-/// One `join` of the host.
+/// A call of [`Gossip::join`] that is in progress.
 #[derive(Debug, Default)]
 pub(super) struct Ticket {
     kind: JoinKind,
@@ -42,7 +42,7 @@ pub(super) struct Ticket {
 }
 
 impl Gossip {
-    /// Asks each address to let this agent in. The ticket comes back in [`Output::Joined`] or [`Output::JoinFailed`].
+    /// Sends a join request to each address. The ticket comes back in [`Output::Joined`] or [`Output::JoinFailed`].
     pub fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: u64) {
         self.join_as(now, addresses, ticket, JoinKind::Explicit);
     }
@@ -79,7 +79,7 @@ impl Gossip {
     }
 
     pub(super) fn ask_to_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
-        // An earlier release would merge the members, whatever its cluster.
+        // Once in a cluster, send no members: an earlier release would merge them even into another cluster.
         let sync = if self.cluster.lineage.is_some() { self.own_state(now) } else { self.state(now) };
         let ask = Ask::Join { name: self.card.name.clone(), sync };
         if !self.dial(now, to, Errand::Join { ticket, to, tries }, ask) {
@@ -132,11 +132,13 @@ impl Gossip {
     }
 
     fn join_accepted(&mut self, now: Instant, ticket: u64, to: SocketAddr, sync: Sync) -> Result<(), JoinRefused> {
-        self.foreign(&sync).map_or(Ok(()), Err)?;
+        if let Some(refused) = self.foreign(&sync) {
+            return Err(refused);
+        }
         let servers: Vec<_> = sync.servers().map(|(address, _)| address).collect();
         if let Some(theirs) = self.lineage_of(&sync).filter(|theirs| self.is_foreign(Some(*theirs))) {
             if !self.card.has_log() || self.kind_of(ticket) != JoinKind::Explicit {
-                // It has taken this agent in.
+                // The peer has already added this agent. The metadata tells it that this agent is in another cluster.
                 self.send_card(sync.from.address);
                 return Err(JoinRefused::Cluster { theirs, servers });
             }
@@ -147,7 +149,8 @@ impl Gossip {
         self.tickets.entry(ticket).and_modify(|open| open.found_servers |= !servers.is_empty());
         self.symptoms.joined();
         let member = sync.from.id;
-        // The request had no members, and this one may lack them, or have to refute its failure.
+        // The join request carried no members. Push them now, since the peer may lack them or have to refute its own
+        // failure.
         let is_new = !self.table.get(member).is_some_and(|known| known.is_live());
         let pushes = self.cluster.lineage.is_some() && !self.table.entries.is_empty() && is_new;
         self.merge(now, sync, Some((ticket, to)));
@@ -173,6 +176,7 @@ impl Gossip {
         self.count_response(now, number);
     }
 
+    /// Counts one address as finished. After the last, reports the result or retries in another cluster.
     fn count_response(&mut self, now: Instant, number: u64) {
         let Some(mut ticket) = self.tickets.remove(&number) else { return };
         ticket.waiting = ticket.waiting.saturating_sub(1);
@@ -184,8 +188,12 @@ impl Gossip {
             self.ask_to_join(now, number, to, 0);
         } else {
             let Ticket { kind, reached, found_itself, failures, .. } = ticket;
-            self.cluster.awaits_join &= kind != JoinKind::Configured || !failures.is_empty();
-            self.cluster.has_tried_join |= kind == JoinKind::Configured;
+            if kind == JoinKind::Configured {
+                self.cluster.has_tried_join = true;
+                if failures.is_empty() {
+                    self.cluster.awaits_join = false;
+                }
+            }
             self.out.push(match reached {
                 0 if !found_itself => Output::JoinFailed { ticket: number, failures },
                 _ => Output::Joined { ticket: number, reached },
@@ -199,7 +207,8 @@ impl Gossip {
         }
         let joiner = sync.from;
         if joiner.id == self.card.id {
-            // This agent itself, perhaps from before it came back from the dead; or a copy of its data directory.
+            // The request is this agent's own, perhaps with an earlier counter, or comes from a copy of its data
+            // directory.
             let id = joiner.id;
             let holder = self.me().address;
             return if joiner.address == holder && joiner.counter <= self.me().counter {
@@ -215,8 +224,10 @@ impl Gossip {
             return reply;
         }
         if self.is_excluded(&joiner) {
-            // A server that has followed a bootstrap late.
-            sync.sender().into_iter().for_each(|card| self.take_card(now, card, true));
+            // Its metadata may be outdated: a server can adopt a newly bootstrapped cluster later than the others.
+            if let Some(card) = sync.sender() {
+                self.take_card(now, card, true);
+            }
         }
         if !self.admits(&joiner) {
             return Reply::Refused(JoinRefused::Full);
@@ -228,7 +239,7 @@ impl Gossip {
         Reply::State(self.state(now))
     }
 
-    /// `None` when no live member has the joiner's id or name.
+    /// Checks whether a live member has the joiner's ID or name. Returns `None` if the join may proceed.
     fn ask_the_holders(&mut self, now: Instant, name: &NodeName, joiner: Identity) -> Option<Reply> {
         let taken = |holder| Reply::Refused(JoinRefused::Name { name: name.clone(), holder, joiner: joiner.address });
         if folded(name) == folded(&self.card.name) {
@@ -266,7 +277,7 @@ impl Gossip {
         if waits {
             return Some(Reply::Wait);
         }
-        // A member whose name passes to another one is dead for all members, not only suspect here.
+        // The name passes to the joiner, so its unreachable holder is declared dead everywhere, not only suspected.
         for holder in silent.into_iter().filter(|holder| holder.id != joiner.id) {
             self.hear(now, Life::down(holder), true);
         }

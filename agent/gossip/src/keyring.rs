@@ -1,4 +1,4 @@
-//! The keys of gossip. The first one seals, and all of them open, so that a cluster can change its key while it talks.
+//! The gossip keys. The primary key encrypts and all keys decrypt, so that a running cluster can rotate its key.
 
 use aes_gcm::aead::{Aead as _, KeyInit as _, Payload};
 use aes_gcm::aes::Aes192;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const NONCE: usize = 12;
 pub(super) const TAG: usize = 16;
-/// Maximum number of keys. Each packet of a stranger is tried with all of them.
+/// Maximum number of keys. A packet that cannot be decrypted is tried with all of them.
 const KEYS_MAX: usize = 16;
 
-/// A key, which no log shows.
+/// A gossip key. Its `Debug` output hides the bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key(Vec<u8>);
 
@@ -43,13 +43,13 @@ impl std::fmt::Debug for Key {
 #[error("has {0} bytes; a key has 16, 24 or 32: `lictor keygen` makes one")]
 pub struct BadKey(pub usize);
 
-/// What members are to do with their keys.
+/// An operation on the keyring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyOrder {
     List,
-    /// To open with this key, too.
+    /// Accept this key for decryption.
     Install(Key),
-    /// To seal with this key.
+    /// Make this key the primary key.
     Use(Key),
     Remove(Key),
 }
@@ -62,7 +62,7 @@ impl KeyOrder {
     }
 }
 
-/// Why a member does not do it. Clients look for some of these words.
+/// Why a member refuses a keyring operation. Clients match on some of these messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum KeyRefused {
     #[error("Keyring is empty (encryption not enabled)")]
@@ -93,7 +93,8 @@ enum Cipher {
 
 impl Cipher {
     fn new(key: &Key) -> Result<Self, BadKey> {
-        let (key, bad) = (key.reveal(), BadKey(key.reveal().len()));
+        let key = key.reveal();
+        let bad = BadKey(key.len());
         Ok(match key.len() {
             16 => Self::Aes128(Box::new(Aes128Gcm::new_from_slice(key).or(Err(bad))?)),
             24 => Self::Aes192(Box::new(AesGcm::new_from_slice(key).or(Err(bad))?)),
@@ -115,7 +116,7 @@ impl Keyring {
         self.0.is_empty()
     }
 
-    /// The one that seals first.
+    /// All keys, the primary key first.
     pub(super) fn keys(&self) -> Vec<Key> {
         self.0.iter().map(|(key, _)| key.clone()).collect()
     }
@@ -146,7 +147,7 @@ impl Keyring {
         })
     }
 
-    /// Carries out an order, or with `trial` only says whether it could.
+    /// Applies an operation. With `dry_run`, only checks that it could.
     pub(super) fn obey(&mut self, order: &KeyOrder, trial: bool) -> Result<(), KeyRefused> {
         let place = |key: &Key| self.0.iter().position(|(known, _)| known == key);
         match order {

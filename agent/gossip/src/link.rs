@@ -57,7 +57,9 @@ impl Gossip {
     pub(super) fn unlink(&mut self, name: &str) -> bool {
         let lists = |link: &Link| link.members.iter().any(|member| folded(&member.name) == folded(name));
         let found = self.links.extract_if(.., |_, link| lists(link)).count() > 0;
-        self.out.extend(found.then_some(Output::Changed));
+        if found {
+            self.out.push(Output::Changed);
+        }
         found
     }
 
@@ -76,7 +78,9 @@ impl Gossip {
             Ok(Reply::State(sync)) => return self.link(now, link.lineage, &sync),
             Err(JoinError::Dial(_)) if now.since(link.updated) < self.config.reconnect_timeout => {
                 link.members.truncate(1);
-                link.members.iter_mut().for_each(|member| member.status = MemberStatus::Dead);
+                for member in link.members.iter_mut() {
+                    member.status = MemberStatus::Dead;
+                }
                 self.links.insert(to, link);
             }
             // The other agent has ended it.

@@ -1,4 +1,4 @@
-//! Malformed packets, requests and answers, in front of the seal and behind it: see `lictor_agent::malformed`.
+//! Fuzz targets for packets, requests and responses, with and without their envelope: see `lictor_agent::malformed`.
 
 use super::core::Gossip;
 use super::identity::{Identity, Swim};
@@ -24,7 +24,7 @@ fn keys(length: usize) -> Vec<Key> {
     if length == 0 { Vec::new() } else { vec![vec![7; length].into()] }
 }
 
-/// Sealed input of unknown origin. What opens must close and open again as the same.
+/// Arbitrary bytes as an envelope. A payload that is accepted must survive a round trip.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let mut unopened = None;
     let mut accepted = false;
@@ -56,7 +56,7 @@ pub fn envelopes() -> Seeds {
     ]
 }
 
-/// A packet behind the seal, as a member of the cluster could send it.
+/// The payload of a packet, as a member of the cluster could send it.
 pub fn packet(payload: &[u8]) -> Verdict {
     if let Some((swim, items)) = wire::split(payload, |_, _| false) {
         for item in &items {
@@ -116,8 +116,12 @@ pub fn packets() -> Seeds {
 pub fn fire(announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
     let (mut first, mut second) = pair();
     let fired = first.fire(NOW, announcement)?;
-    let packets = first.deadline().map(|due| first.timer(due)).into_iter().flat_map(|()| first.outputs());
-    for packet in packets.collect::<Vec<_>>() {
+    let mut packets = Vec::new();
+    if let Some(due) = first.deadline() {
+        first.timer(due);
+        packets = first.outputs();
+    }
+    for packet in packets {
         if let Output::Packet { bytes, .. } = packet {
             second.packet(NOW, identity(1).address, &bytes);
         }
@@ -127,7 +131,7 @@ pub fn fire(announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
     Ok(fired)
 }
 
-/// A request over TCP behind the seal. It is always answered, and the answer reads.
+/// The payload of a TCP request. It must always get a response that can be decoded.
 pub fn request(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Ask>>(payload) {
         survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Ask>>(bytes).ok_or(()));
@@ -159,7 +163,7 @@ pub fn requests() -> Seeds {
     ]
 }
 
-/// The answer to a join behind the seal.
+/// The payload of a response to a join.
 pub fn answer(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Reply>>(payload) {
         survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Reply>>(bytes).ok_or(()));
@@ -215,7 +219,7 @@ fn agent(number: u8) -> Gossip {
     Gossip::new(config, identity(number), name, tags, Rng::new(number.into()), NOW).expect("no key is no bad key")
 }
 
-/// Makes an agent ask `n1` to let it in. Returns the dial, and the request behind the seal.
+/// Makes an agent join `n1`. Returns the dial and the payload of the request.
 fn dialled(gossip: &mut Gossip) -> (u64, Vec<u8>) {
     gossip.join(NOW, vec![identity(1).address], 1);
     let dialled = gossip.outputs().into_iter().find_map(|output| match output {

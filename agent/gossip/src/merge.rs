@@ -1,5 +1,5 @@
-//! Merges what another member knows. A long list is merged in slices, between which the agent's thread does other work.
-//! Owns the push/pulls whose rows wait.
+//! Merges the remote state of a push/pull. A long list is merged in slices, so that the agent's thread can do other
+//! work in between.
 
 use super::core::Gossip;
 use super::identity::{Identity, WireState};
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// Maximum number of rows of a push/pull that one turn merges.
 pub(super) const SLICE: usize = 512;
-/// Maximum length of its first list that a joining agent passes on. That helps only members which do not know each other
-/// yet, as when a cluster forms.
+/// A joining agent rebroadcasts its first list only up to this length. Doing so helps only members that do not know
+/// each other yet, as when a cluster forms.
 const NEWCOMER_ROWS_MAX: usize = 32;
 /// Pause between two slices, so that the agent's thread can do other work.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
@@ -25,11 +25,11 @@ const MERGES_MAX: usize = 4;
 #[derive(Debug)]
 pub(super) struct Merge {
     rows: std::vec::IntoIter<Row>,
-    /// The sender. What it says about itself is always passed on.
+    /// The sender. Its own row is always rebroadcast.
     from: Identity,
     /// False for a large list: other members know it already, and to gossip all of it would take minutes.
     pass_on: bool,
-    /// The join that it answers.
+    /// The ticket and address of the join that this state responds to.
     joined: Option<(u64, SocketAddr)>,
 }
 
@@ -40,7 +40,7 @@ impl Merge {
 }
 
 impl Gossip {
-    /// Merges what another member knows, a long list in slices. `joined` is reported when all of it is merged.
+    /// Merges remote state, a long list in slices. The join `joined` completes when all of it is merged.
     pub(super) fn merge(&mut self, now: Instant, sync: Sync, joined: Option<(u64, SocketAddr)>) {
         self.adopt(now, self.lineage_of(&sync));
         let Sync { datacenter: _, label: _, from, mut rows, event_clock, events } = sync;
@@ -48,7 +48,8 @@ impl Gossip {
         let is_newcomer = joined.is_some() && self.table.living() == 0;
         let pass_on = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE };
         if let Some(at) = rows.iter().position(|row| row.who.id == self.card.id) {
-            // At once: if the sender takes this agent for dead, what is sent to it next must already refute that.
+            // Handle our own row first: if the sender considers this agent dead, the next message must already refute
+            // that.
             let row = rows.swap_remove(at);
             self.take_row_about_us(now, &row);
         }
@@ -63,7 +64,7 @@ impl Gossip {
         self.merges.push_back(merge);
     }
 
-    /// Merges the list in a request, which unlike an answer does not show that its sender can be reached.
+    /// Merges the state in a request. Unlike a response, a request does not prove that its sender is reachable.
     pub(super) fn merge_request(&mut self, now: Instant, mut sync: Sync) {
         let sender = sync.from;
         if self.check_return(now, sender) {
@@ -121,7 +122,7 @@ impl Gossip {
             self.take_card(now, card, pass_on);
         }
         if down {
-            // What `mark` keeps may be news even if the state is not.
+            // What `record_down` stores may be new even if the state is not.
             self.touched.insert(id);
         }
         let life = Life::new(row.who, row.incarnation, row.state.into());
@@ -130,6 +131,7 @@ impl Gossip {
                 self.hear(now, life, pass_on);
                 self.review(now, id);
             }
+            // A later identity of this member is already known.
             Some((who, ..)) if foca::Identity::win_addr_conflict(&who, &row.who) => {}
             Some((who, incarnation, true)) if who == row.who && !row.left => {
                 self.suspect(now, who, incarnation.max(row.incarnation));
@@ -149,7 +151,7 @@ impl Gossip {
         Duration::from_millis(row.down_ms) < term && !self.is_full()
     }
 
-    /// Keeps what SWIM does not record: since when the member is down, and whether it left.
+    /// Stores what SWIM does not record: since when the member is down, and whether it left.
     fn mark(&mut self, now: Instant, row: &Row, was_live: bool) {
         let Some(entry) = self.table.entries.get_mut(&row.who.id) else { return };
         if row.left {

@@ -1,4 +1,4 @@
-//! What membership asks of its host, and what it reports. Owns nothing.
+//! The actions and events that gossip returns to its host.
 
 use super::history::ClusterHistory;
 use super::keyring::Key;
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// One thing for the host to do or to know, in order.
+/// An action or an event. The host must handle them in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send over UDP.
@@ -21,7 +21,7 @@ pub enum Output {
         to: SocketAddr,
         bytes: Bytes,
     },
-    /// Connect over TCP, send the body, read one answer and hand it to `Gossip::answered`.
+    /// Connect over TCP, send the body, read one response and pass it to `Gossip::answered`.
     Dial {
         to: SocketAddr,
         dial: u64,
@@ -30,9 +30,9 @@ pub enum Output {
     /// The list of members has changed.
     Changed,
     Event(MemberEvent),
-    /// A user event. Each comes once.
+    /// A user event. Each is delivered once.
     Heard(Arc<UserEvent>),
-    /// At least one address let this agent in; `reached` of them did.
+    /// The join succeeded at `reached` addresses.
     Joined {
         ticket: u64,
         reached: usize,
@@ -43,7 +43,7 @@ pub enum Output {
         to: SocketAddr,
         reason: JoinRefused,
     },
-    /// No address let this agent in. The ticket is closed; the host may join again.
+    /// The join failed at every address. The ticket is closed; the host may join again.
     JoinFailed {
         ticket: u64,
         failures: Vec<(SocketAddr, JoinError)>,
@@ -60,23 +60,23 @@ pub enum Output {
         holder: SocketAddr,
         joiner: SocketAddr,
     },
-    /// What each living member said to an order about keys.
+    /// The responses of all live members to a keyring operation.
     Keys {
         ticket: u64,
-        /// Whether they were only to list their keys.
+        /// Whether the operation only listed the keys.
         listed: bool,
         told: Vec<KeysTold>,
     },
-    /// This agent has these keys now, for the next start.
+    /// The keyring has changed; the host should persist these keys.
     Rekeyed(Vec<Key>),
     /// The leave has been announced often enough; the host may exit.
     Gone,
-    /// This agent is in this cluster from now on.
+    /// This agent now belongs to the cluster `lineage`.
     Cluster {
         lineage: Lineage,
         former: Option<Lineage>,
     },
-    /// For the next start. It precedes a change of the cluster.
+    /// The history to persist. It is emitted before a change of cluster.
     History(ClusterHistory),
 }
 
@@ -86,13 +86,13 @@ pub enum MemberEvent {
     Joined(Member),
     Left(Member),
     Failed(Member),
-    /// Other tags, another address or another name.
+    /// Its tags, address or name changed.
     Updated(Member),
     /// No longer on the list.
     Reaped(Member),
 }
 
-/// Why a dial brought no answer.
+/// Why a TCP request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// The host answered that the port is closed.
@@ -104,7 +104,7 @@ pub enum DialError {
     Unreachable,
 }
 
-/// Why an address did not let this agent in.
+/// Why a join failed at one address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
     #[error("{0}: is an agent running there, and is its serf_lan port open for TCP?")]

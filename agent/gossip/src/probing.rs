@@ -10,6 +10,7 @@ const UNHEALTHY_MAX: u32 = 8;
 #[derive(Debug, Default)]
 pub(super) struct Probing {
     current: Option<Current>,
+    /// Lifeguard's local health multiplier: 0 is healthy.
     unhealthy: u32,
 }
 
@@ -52,13 +53,14 @@ impl Probing {
         }
     }
 
+    /// The target's machine responded although the agent did not, so the failure does not count against local health.
     pub(super) fn host_answered(&mut self, target: &Identity) {
         if let Some(current) = self.current.as_mut().filter(|current| current.target == *target) {
             current.heard = true;
         }
     }
 
-    /// How long the target itself took to answer, at its first answer.
+    /// The round-trip time, if this is the target's first ack of the current probe.
     pub(super) fn round_trip(&self, now: Instant, from: &Identity, number: u8) -> Option<Duration> {
         self.unanswered(from).filter(|waits| *waits == number)?;
         self.current.as_ref().map(|current| now.since(current.at))
@@ -70,7 +72,7 @@ impl Probing {
         }
     }
 
-    /// The number under which `target` is being probed without an answer so far.
+    /// The sequence number of the current probe, if it is of `target` and not yet acknowledged.
     pub(super) fn unanswered(&self, target: &Identity) -> Option<u8> {
         self.current.as_ref().filter(|c| c.target == *target && !c.answered).map(|c| c.number)
     }

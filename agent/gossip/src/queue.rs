@@ -1,5 +1,5 @@
-//! Items that wait to be sent in packets, each a limited number of times. foca's own queues have no limit and are
-//! searched from end to end for each item.
+//! A queue of broadcasts, each transmitted a limited number of times, like memberlist's `TransmitLimitedQueue`. foca's
+//! own queues are unbounded and searched linearly.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,8 @@ impl Queue {
         }
     }
 
-    /// Queues what `write` gives, unless the queue is full of items that have been sent less often.
+    /// Queues the bytes that `write` returns. A full queue evicts the item with the fewest transmissions left, unless
+    /// that is the new one.
     pub(super) fn push(&mut self, key: Key, times: u32, write: impl FnOnce() -> Vec<u8>) {
         self.remove(key);
         if self.items.len() >= ITEMS_MAX
@@ -70,10 +71,12 @@ impl Queue {
         let suspicion = |from| Key::Suspect { who: about, from };
         let about = suspicion(Uuid::nil())..=suspicion(Uuid::max());
         let keys: Vec<Key> = self.items.range(about).map(|(key, _)| *key).collect();
-        keys.into_iter().for_each(|key| self.remove(key));
+        for key in keys {
+            self.remove(key);
+        }
     }
 
-    /// Offers items, the least sent first, to a packet that takes what it has room for.
+    /// Offers items to `take`, the least sent first. Each item that it accepts counts as transmitted once.
     pub(super) fn fill(&mut self, mut take: impl FnMut(&[u8]) -> bool) {
         let mut sent = Vec::new();
         let mut misfits = 0;

@@ -1,5 +1,5 @@
-//! Orders about keys, carried out by all living members. First each says whether it could; only if all can, it is done. So no
-//! member is left without a key that others seal with.
+//! Keyring operations on all live members, in two phases: each member checks that it could apply the change, and only
+//! if all can is it applied. So no member is left without a key that others encrypt with.
 
 use super::core::Gossip;
 use super::exchange::Errand;
@@ -17,19 +17,19 @@ use uuid::Uuid;
 pub const FEDERATED_TAG: &str = "federated";
 /// Maximum number of members that are asked at the same time.
 const ASKED_MAX: usize = 32;
-/// How long a member that could carry out a change waits for it, and refuses those of others.
+/// How long a member that has agreed to a change waits for it, and refuses changes by others.
 const PROMISED: Duration = Duration::from_secs(10);
 
-/// What a member said to an order.
+/// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysTold {
     pub id: Uuid,
     pub name: NodeName,
-    /// Its keys, the one that it seals with first.
+    /// Its keys, the primary key first.
     pub keys: Result<Vec<Key>, NoKeys>,
 }
 
-/// Why a member did not do what it was told.
+/// Why a keyring operation failed at one member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoKeys {
     #[error(transparent)]
@@ -40,11 +40,11 @@ pub enum NoKeys {
     Old,
 }
 
-/// An order under way.
+/// A keyring operation in progress.
 #[derive(Debug)]
 pub(super) struct Rekeying {
     order: KeyOrder,
-    /// Whether members only say whether they could.
+    /// Whether this is the first phase, in which members only check the operation.
     trial: bool,
     since: Instant,
     /// Members that are still to be asked.
@@ -54,7 +54,7 @@ pub(super) struct Rekeying {
 }
 
 impl Gossip {
-    /// Has all living members carry out an order; [`Output::Keys`] tells how that went.
+    /// Runs a keyring operation on all live members. [`Output::Keys`] reports the result.
     pub fn rekey(&mut self, now: Instant, ticket: u64, order: KeyOrder) {
         let trial = order != KeyOrder::List;
         let under_way = |other: &Rekeying| other.order != KeyOrder::List;
@@ -65,7 +65,7 @@ impl Gossip {
         self.flush(now);
     }
 
-    /// What this member itself says to an order.
+    /// This agent's own response, as the first in the list.
     fn own_word(&self, keys: Result<Vec<Key>, KeyRefused>) -> Vec<KeysTold> {
         vec![KeysTold { id: self.card.id, name: self.card.name.clone(), keys: keys.map_err(NoKeys::from) }]
     }
@@ -89,7 +89,7 @@ impl Gossip {
         self.rekey_on(now, ticket);
     }
 
-    /// Asks further members, or goes on when all have answered.
+    /// Sends further requests. When all members have responded, starts the second phase or reports the result.
     fn rekey_on(&mut self, now: Instant, ticket: u64) {
         let Some(mut rekeying) = self.rekeying.remove(&ticket) else { return };
         while rekeying.asked < ASKED_MAX
@@ -110,7 +110,7 @@ impl Gossip {
             if now.since(rekeying.since) < PROMISED / 2 {
                 return self.begin_to_rekey(now, ticket, rekeying.order, false);
             }
-            // The first of them may have promised itself to another by the time that it is asked.
+            // The first reservations could expire before the second phase reaches their members.
             self.refuse_to_rekey(ticket, KeyRefused::Late);
         } else {
             let listed = rekeying.order == KeyOrder::List;
@@ -118,12 +118,13 @@ impl Gossip {
         }
     }
 
-    /// A member has answered, or has not.
+    /// Records a member's response, or its failure to respond.
     pub(super) fn keys_told(
         &mut self,
         now: Instant,
         ticket: u64,
-        (id, name): (Uuid, NodeName),
+        id: Uuid,
+        name: NodeName,
         reply: Result<Reply, JoinError>,
     ) {
         let Some(rekeying) = self.rekeying.get_mut(&ticket) else { return };
@@ -139,12 +140,12 @@ impl Gossip {
         self.rekey_on(now, ticket);
     }
 
-    /// Whether this member waits for a change of keys by another one than `by`.
+    /// Whether the keyring is reserved for a change by a member other than `by`.
     fn is_promised(&self, now: Instant, by: Uuid) -> bool {
         self.promised.is_some_and(|(to, until)| to != by && now < until)
     }
 
-    /// Carries out an order of any member on this agent's own keys, and returns them.
+    /// Applies an operation that the member `by` requested to the local keyring, and returns the keys.
     pub(super) fn obey(
         &mut self,
         now: Instant,

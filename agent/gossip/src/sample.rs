@@ -47,7 +47,7 @@ impl Gossip {
         self.introduce(now, life);
     }
 
-    /// Another member takes the place of one that died.
+    /// Refills the sample with a random live member after one has died.
     fn replace(&mut self, now: Instant) {
         if self.table.living() <= self.probed.len() {
             return;

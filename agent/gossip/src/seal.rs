@@ -1,5 +1,4 @@
-//! The envelope around every packet and body: version, kind, cluster, and AES-GCM when there are keys. Owns the keys and the
-//! nonces; knows nothing of what it carries.
+//! The envelope around every packet and TCP body: version, kind, cluster, and AES-GCM if there are keys.
 
 use super::keyring::{BadKey, Key, Keyring, NONCE, TAG};
 use aes_gcm::aead::Payload;
@@ -9,7 +8,7 @@ pub(super) const VERSION: u8 = 1;
 pub const HEADER: usize = 6;
 const SEALED: u8 = 0x80;
 
-/// What an envelope carries. It is authenticated, so that an answer cannot be played back as a request.
+/// What an envelope carries. It is authenticated, so that a response cannot be played back as a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Packet = 0,
@@ -25,9 +24,9 @@ pub(super) enum Unopened {
     Kind,
     /// Another datacenter or label.
     Cluster,
-    /// Sealed, and we hold no key.
+    /// Encrypted, but this agent has no key.
     Sealed,
-    /// Plain, and we hold a key.
+    /// Not encrypted, but this agent has a key.
     Plain,
     /// Sealed with another key, or tampered with.
     Key,
@@ -94,6 +93,7 @@ impl Seal {
         header
     }
 
+    /// Wraps a payload in an envelope, encrypted unless outgoing plain text is configured.
     pub(super) fn close(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         if self.plaintext.outgoing { self.close_plain(kind, payload) } else { self.close_sealed(kind, payload) }
     }

@@ -1,5 +1,5 @@
-//! How long a suspect has to refute (Lifeguard, section IV.B): the more members found it silent independently, the
-//! shorter. Owns one suspicion; declares no member dead.
+//! The suspicion timeout of Lifeguard (section IV.B): the more members confirm a suspicion independently, the less time
+//! the suspect has to refute it.
 
 use super::identity::Identity;
 use lictor_base::time::Instant;
@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Number of confirmations after the first doubt that reduce the time to the minimum.
+/// Number of independent confirmations that reduce the timeout to its minimum.
 pub(super) const CONFIRMATIONS: usize = 3;
-/// An unconfirmed doubt lasts this many times the minimum.
+/// An unconfirmed suspicion lasts this many times the minimum.
 const MAX_FACTOR: f64 = 6.0;
 
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl Suspicion {
         Self { who, incarnation, since: now, doubters: BTreeSet::new(), needed, min }
     }
 
-    /// True when this doubter is new and worth passing on.
+    /// Records an accuser. Returns `true` if it is new and still shortens the timeout, so that it is worth a broadcast.
     pub(super) fn doubt(&mut self, from: Uuid) -> bool {
         self.doubters.len() <= CONFIRMATIONS && self.doubters.insert(from)
     }

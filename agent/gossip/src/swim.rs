@@ -1,7 +1,8 @@
-//! Connects foca with the network: sends what foca wants sent, and passes on what packets bring. Suspicion is
-//! implemented here, since foca has a timer for it only at the prober, which cannot be shortened. foca probes and
-//! answers probes; what is known of all members is in the [`table`](super::table), since foca searches its list from
-//! end to end.
+//! Drives foca: sends its messages, and passes it the packets that arrive.
+//!
+//! foca only probes and acknowledges probes. Suspicion is implemented here, because foca runs its timer only at the
+//! prober and cannot shorten it. The state of all members is in the [`table`](super::table), because foca searches its
+//! list linearly.
 
 use super::check::{CHECK_TIME, Purpose};
 use super::config::GossipConfig;
@@ -30,7 +31,7 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
     let mut swim = foca::Config::simple();
     swim.probe_period = config.probe_period;
     swim.probe_rtt = config.probe_timeout;
-    // foca's own updates are never sent: see `add_news`.
+    // foca's own updates are never sent: see `append_updates`.
     swim.max_transmissions = NonZeroU8::MIN;
     swim.suspect_to_down_after = Duration::from_secs(3600);
     // Members are reaped here, since those that failed and those that left are kept for different times.
@@ -71,7 +72,7 @@ impl Runtime<Identity> for Caught {
 }
 
 impl Gossip {
-    /// Runs foca and carries out its effects. False when foca refused.
+    /// Runs foca and carries out its effects. Returns `false` if foca returned an error.
     pub(super) fn drive<F>(&mut self, now: Instant, run: F) -> bool
     where
         F: FnOnce(&mut Swimmer, &mut Caught) -> Result<(), foca::Error>,
@@ -89,7 +90,7 @@ impl Gossip {
                     self.doubt(now, member_id, incarnation, self.card.id);
                     continue;
                 }
-                // Members that start together should not probe in step.
+                // A random first delay keeps members that start together from probing in lockstep.
                 Timer::ProbeRandomMember(_) if caught.active => self.rng.span(after),
                 Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => self.probing.stretch(after),
                 _ => after,
@@ -102,21 +103,22 @@ impl Gossip {
         fine
     }
 
-    /// This agent was declared dead and came back with a higher counter.
+    /// Handles a new identity: this agent was declared dead and has rejoined with a higher counter.
     fn renewed(&mut self, now: Instant) {
         self.card.counter = self.me().counter;
         self.incarnation = 0;
         self.publish(&self.card.clone());
-        // foca would wait for news before it probes again; this makes it start at once if it knows members.
+        // foca would wait for an update before it probes again. An empty batch restarts it at once.
         self.drive(now, |swim, caught| swim.apply_many(std::iter::empty(), true, caught));
-        // This agent was cut off, so the members that only it declared dead are probably alive, and were not told.
+        // This agent was partitioned, so members that it alone declared dead are probably alive. Notify them, so that
+        // they refute.
         let unconfirmed = self.table.entries.values().filter(|entry| entry.unconfirmed).map(|entry| entry.who);
         for who in unconfirmed.collect::<Vec<_>>() {
             self.tell_down(now, who);
         }
     }
 
-    /// Takes a counter above `counter`, which another member has recorded for this agent.
+    /// Raises this agent's counter above `counter`, which another member has recorded for it.
     pub(super) fn outbid(&mut self, now: Instant, counter: u64) {
         let Some(counter) = counter.checked_add(1) else { return };
         let next = Identity { counter, ..self.me() };
@@ -125,10 +127,11 @@ impl Gossip {
         }
     }
 
+    /// Sends a message of foca, with as many pending updates and broadcasts piggybacked as fit.
     fn send_swim(&mut self, now: Instant, to: &Identity, swim: &[u8]) {
         let Ok(Swim { header, .. }) = Swim::read(swim) else { return };
         if header.src_incarnation > self.incarnation {
-            // foca raised it to refute a suspicion.
+            // foca has refuted a suspicion, which Lifeguard counts against local health.
             self.probing.worse();
         }
         self.incarnation = header.src_incarnation;
@@ -163,7 +166,7 @@ impl Gossip {
         self.post(to.address, &payload);
     }
 
-    /// Adds news about members where foca would put its own, which lacks the members that it does not know.
+    /// Piggybacks pending updates in foca's format. foca's own would lack the members outside its sample.
     fn add_news(&mut self, swim: &mut Vec<u8>) {
         let room = self.swim_config.max_packet_size.get();
         let at = swim.len();
@@ -180,7 +183,7 @@ impl Gossip {
         swim[at..at + 2].copy_from_slice(&count.to_be_bytes());
     }
 
-    /// One item in a packet of its own.
+    /// Sends one item in a packet of its own.
     pub(super) fn send_item(&mut self, to: SocketAddr, item: &[u8]) {
         let mut payload = vec![0, 0];
         if wire::append(&mut payload, item, self.packet_room()) {
@@ -193,7 +196,7 @@ impl Gossip {
         self.out.push(Output::Packet { to, bytes });
     }
 
-    /// A packet came in. Garbage is counted and dropped.
+    /// Handles a UDP packet. An invalid one is counted and dropped.
     pub fn packet(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
         // Nothing is sent before the first join is complete, and nothing after the leave was announced.
         if self.phase != Phase::Present || self.is_joining() {
@@ -208,7 +211,11 @@ impl Gossip {
             self.counts.packets_malformed += 1;
             return;
         };
-        let Ok(swim) = (!swim.is_empty()).then(|| Swim::read(swim)).transpose() else {
+        let swim = if swim.is_empty() {
+            None
+        } else if let Ok(swim) = Swim::read(swim) {
+            Some(swim)
+        } else {
             self.counts.packets_malformed += 1;
             return;
         };
@@ -255,7 +262,7 @@ impl Gossip {
             return;
         }
         if self.table.get(src.id).is_some_and(|known| known.who == src && !known.is_live()) {
-            // Two members that take each other for dead would exchange these notices without end.
+            // Never answer such a notice with another: two members that consider each other dead would loop.
             if swim.header.message != Message::TurnUndead {
                 self.tell_down(now, src);
             }
@@ -268,7 +275,9 @@ impl Gossip {
             && let Some(round_trip) = self.probing.round_trip(now, &src, *number)
         {
             self.vivaldi.observe(src.id, &place, round_trip);
-            self.coordinates.as_mut().and_then(|coordinates| coordinates.insert(src.id, place));
+            if let Some(coordinates) = &mut self.coordinates {
+                coordinates.insert(src.id, place);
+            }
         }
         if matches!(swim.header.message, Message::Ack(number) if self.probing.unanswered(&src) == Some(number)) {
             self.compare_lists(now, src, digest);
@@ -300,7 +309,7 @@ impl Gossip {
         }
     }
 
-    /// Lets foca react to a message. False when it refused.
+    /// Passes a message to foca. Returns `false` if foca rejected it.
     pub(super) fn hand_over(&mut self, now: Instant, header: Header<Identity>) -> bool {
         let from = header.src;
         let Ok(bytes) = (Swim { header, updates: Vec::new() }).write() else { return false };
@@ -312,12 +321,12 @@ impl Gossip {
         fine
     }
 
-    /// Takes news about a member's state: stores it, reports it to foca, and passes it on if `pass_on`. Old news
-    /// changes nothing.
+    /// Applies an update of a member's state: stores it, passes it to foca, and queues it if `rebroadcast` is set. An
+    /// outdated update is ignored.
     pub(super) fn hear(&mut self, now: Instant, news: Life, pass_on: bool) {
         let id = news.id().id;
         if id == self.card.id {
-            // Only foca can refute a suspicion, or come back from the dead.
+            // Only foca can refute a suspicion, or rejoin with a new identity.
             if *news.id() == self.me() {
                 self.drive(now, |swim, caught| swim.apply_many(std::iter::once(news), true, caught));
             }
@@ -330,7 +339,7 @@ impl Gossip {
             if news.state() == State::Down {
                 return;
             }
-            // Several at once, since this takes a pass over all members.
+            // Evict several at once, since finding them takes a pass over all members.
             self.forget(now, self.table.longest_down(1 + self.config.members_max / 256));
         }
         let Some(step) = self.table.hear(now, &news) else { return };
@@ -348,7 +357,7 @@ impl Gossip {
         self.tell_foca(now, news, step);
     }
 
-    /// Whether a member may be known: it comes from an allowed network and no other cluster, and there is room for it.
+    /// Whether a member may be added: its network is allowed, it is in no other cluster, and the table has room.
     pub(super) fn admits(&self, who: &Identity) -> bool {
         self.is_allowed(who.address)
             && !self.is_excluded(who)
@@ -364,8 +373,8 @@ impl Gossip {
         self.table.entries.len() >= self.config.members_max
     }
 
-    /// Tells a member that it was declared dead, so that it comes back with a higher counter. Members that left are not
-    /// told.
+    /// Notifies a member that it was declared dead, so that it rejoins with a higher counter. Members that left are not
+    /// notified.
     pub(super) fn tell_down(&mut self, now: Instant, who: Identity) {
         if self.table.get(who.id).is_some_and(|entry| entry.who == who && entry.has_left()) {
             return;
@@ -393,14 +402,14 @@ impl Gossip {
             Item::Ping { .. } => {}
             Item::Pong { nonce, from } => self.check_answered(now, nonce, from),
             Item::Event(event) => self.take_event(event),
-            // Read with the message that they came beside.
+            // Already handled with the message that they are piggybacked on.
             Item::Coordinate(_) | Item::Cluster(_) | Item::Digest(_) => {}
         }
     }
 
     pub(super) fn take_card(&mut self, now: Instant, card: &Card, pass_on: bool) {
         self.follow_bootstrap(now, card.id, card.counter, card.lineage());
-        // A card arrives before its member makes room.
+        // Metadata may arrive before its member has evicted a dead one, so its limit is higher.
         if card.id != self.card.id && self.table.learn(card, self.config.members_max.saturating_mul(2)) {
             self.touched.insert(card.id);
             self.classify(now, card);
@@ -413,7 +422,7 @@ impl Gossip {
     fn take_doubt(&mut self, now: Instant, doubt: &Doubt) {
         let Doubt { who, incarnation, from } = *doubt;
         let known = self.table.get(who.id).is_some_and(|known| known.who == who && known.is_live());
-        // A failed member may be the one that receives nothing.
+        // Ignore failed accusers: the fault may be that they receive nothing.
         let doubter_failed = self.table.get(from).is_some_and(|doubter| !doubter.is_live());
         if doubter_failed || (who != self.me() && !known) {
             return;
@@ -424,12 +433,12 @@ impl Gossip {
         }
     }
 
-    /// Takes a suspicion; one about this agent is refuted.
+    /// Marks a member as suspect. A suspicion of this agent is refuted.
     pub(super) fn suspect(&mut self, now: Instant, who: Identity, incarnation: u16) {
         self.hear(now, Life::new(who, incarnation, State::Suspect), true);
     }
 
-    /// `from` found `who` silent. Counts only while `who` is suspect at that incarnation.
+    /// Records that `from` failed to reach the member. Ignored unless the member is suspect at that incarnation.
     pub(super) fn doubt(&mut self, now: Instant, who: Identity, incarnation: u16, from: Uuid) {
         if !self.is_suspect(&who, incarnation) {
             return;
@@ -451,7 +460,8 @@ impl Gossip {
             self.urgent = true;
             self.timers.set(deadline, Task::Suspicion(who.id));
         }
-        // A check is too short for a WAN, and for an agent that is slow itself.
+        // Large clusters detect failures early by extra checks. Their timeout is too short for a WAN, and for an agent
+        // with poor local health.
         if let Some(early) = early.filter(|_| news && self.probing.stretch(self.config.probe_timeout) < CHECK_TIME) {
             if from == self.card.id {
                 self.timers.set(now.max(early - CHECK_TIME), Task::Ended(who, incarnation));
@@ -487,7 +497,7 @@ impl Gossip {
             (Some((who, incarnation)), known)
                 if known.is_none_or(|known| (known.who, known.incarnation) != (who, incarnation)) =>
             {
-                // Reported without a doubter: the longest time applies, unless doubts follow.
+                // No accuser is known, so the maximum timeout applies until confirmations arrive.
                 let members = self.table.living() + 1;
                 let suspicion = Suspicion::new(who, incarnation, now, members, self.config.suspicion_min);
                 self.timers.set(suspicion.deadline(), Task::Suspicion(id));
@@ -504,6 +514,7 @@ impl Gossip {
         }
     }
 
+    /// Declares the suspect dead if its suspicion has timed out.
     pub(super) fn suspicion_due(&mut self, now: Instant, id: Uuid) {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
         if suspicion.deadline() > now {
@@ -518,8 +529,8 @@ impl Gossip {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
         let who = suspicion.who;
         let incarnation = suspicion.incarnation;
-        // An agent that receives nothing misses every refutation, so a verdict that is only its own is not passed on.
-        // The other members have the suspicion, and their own timers.
+        // An agent that receives nothing misses every refutation, so it does not broadcast a failure that no other
+        // member has confirmed. The others run their own suspicion timers.
         let is_shared = suspicion.has_doubter_besides(self.card.id);
         if !self.is_suspect(&who, incarnation) {
             return self.review(now, id);
@@ -536,6 +547,7 @@ impl Gossip {
         match &timer {
             Timer::ProbeRandomMember(_) => self.probing.finished(),
             Timer::SendIndirectProbe { probed_id, .. } => {
+                // As in memberlist, a TCP probe runs beside the indirect ones, in case only UDP is blocked.
                 if let Some(number) = self.probing.unanswered(probed_id) {
                     let target = *probed_id;
                     let suspected = self.suspicions.get(&target.id).map(|s| (s.who.counter, s.incarnation));

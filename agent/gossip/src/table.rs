@@ -1,5 +1,5 @@
-//! All members: their state in SWIM, their cards, whether they left on purpose, and how the host was last shown them.
-//! Does not decide which members are alive; each operation here takes logarithmic time.
+//! The member table: each member's SWIM state and metadata, and how it was last reported to the host. Operations on one
+//! member take logarithmic time.
 
 use super::identity::Identity;
 use super::member::{Member, MemberStatus};
@@ -13,24 +13,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// One start of a member, and its state.
+/// A SWIM update: an identity with its incarnation and state.
 pub(super) type Life = foca::Member<Identity>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    /// The latest known start.
+    /// The identity with the highest known counter.
     pub(super) who: Identity,
     pub(super) incarnation: u16,
     pub(super) state: State,
     /// When it went down.
     pub(super) since: Instant,
-    /// The latest start that is known to have left.
+    /// The highest counter that is known to have left.
     pub(super) left: Option<u64>,
-    /// Removed from the list, but remembered so that old news does not bring it back.
+    /// Removed from the list, but remembered so that an outdated update does not bring it back.
     pub(super) pruned: bool,
-    /// Declared dead on this agent's doubt alone.
+    /// Declared dead by this agent without another member's confirmation.
     pub(super) unconfirmed: bool,
-    /// The folded name under which the host was last shown this member.
+    /// The case-folded name under which it was last reported to the host.
     shown: Option<Arc<str>>,
     pub(super) conflicts_with: Option<Uuid>,
 }
@@ -58,7 +58,7 @@ impl Entry {
         self.state != State::Down
     }
 
-    /// The present start, or a later one, left.
+    /// Whether the current identity, or a later one, has left.
     pub(super) fn has_left(&self) -> bool {
         self.left.is_some_and(|counter| counter >= self.who.counter)
     }
@@ -73,7 +73,7 @@ impl Entry {
     }
 }
 
-/// What news did to a member.
+/// The effect of an update on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// It is alive, and was dead or unknown before.
@@ -82,8 +82,8 @@ pub(super) enum Step {
     Changed,
 }
 
-/// The order of news about one member (SWIM, section 4.2): the latest start wins; within it, death wins, then the
-/// highest incarnation, and then suspicion over life. foca uses the same order.
+/// The precedence of updates about one member (SWIM, section 4.2): the higher counter wins, then down, then the higher
+/// incarnation, then suspect over alive. foca uses the same order.
 fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
     let who = life.id();
     let state = life.state();
@@ -95,9 +95,9 @@ fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
 pub(super) struct Table {
     pub(super) entries: BTreeMap<Uuid, Entry>,
     pub(super) cards: BTreeMap<Uuid, Card>,
-    /// The counters of the cards that name another cluster.
+    /// Members whose metadata names another cluster, with the counter of that metadata.
     pub(super) foreign: BTreeMap<Uuid, u64>,
-    /// Members as the host was last shown them, by folded name.
+    /// The members as last reported to the host, by case-folded name.
     shown: BTreeMap<(Arc<str>, Uuid), Member>,
     living: usize,
 }
@@ -120,7 +120,7 @@ impl Table {
         self.entries.values().filter(|entry| entry.is_live())
     }
 
-    /// Takes news about a member's state. `None` when it is old.
+    /// Applies an update. Returns `None` if it is outdated.
     pub(super) fn hear(&mut self, now: Instant, news: &Life) -> Option<Step> {
         let lives = news.state() != State::Down;
         let id = news.id().id;
@@ -155,13 +155,13 @@ impl Table {
         })
     }
 
-    /// This member as the host was last shown it.
+    /// This member as last reported to the host.
     pub(super) fn shown(&self, id: Uuid) -> Option<&Member> {
         let name = self.entries.get(&id)?.shown.as_ref()?;
         self.shown.get(&(Arc::clone(name), id))
     }
 
-    /// Members that are shown under this name, compared as the catalog does.
+    /// The members reported under this name, ignoring case as the catalog does.
     pub(super) fn named(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
         let name: Arc<str> = Arc::from(&*folded(name));
         let from = (Arc::clone(&name), Uuid::nil());
@@ -169,7 +169,7 @@ impl Table {
         shown.filter_map(|((_, id), _)| self.entries.get(id))
     }
 
-    /// Stores the card if it is newer. Returns whether it was.
+    /// Stores the metadata if it is newer and there is room. Returns whether it was stored.
     pub(super) fn learn(&mut self, card: &Card, cards_max: usize) -> bool {
         match self.cards.get(&card.id) {
             Some(known) if known.age() >= card.age() => false,
@@ -181,8 +181,8 @@ impl Table {
         }
     }
 
-    /// Compares what the host was last shown with the current state. `None` when they are equal. The inner event is
-    /// absent when only a suspicion changed, or when a member is already dead when it is first heard of.
+    /// Brings the reported member up to date. Returns `None` if nothing changed. The inner event is absent if only a
+    /// suspicion changed, or if a new member is already dead.
     pub(super) fn shift(&mut self, id: Uuid) -> Option<Option<MemberEvent>> {
         let entry = self.entries.get_mut(&id)?;
         let next = self.cards.get(&id).filter(|_| !entry.pruned).map(|card| Member {
@@ -202,7 +202,7 @@ impl Table {
         (last != next).then(|| event(last, next))
     }
 
-    /// Forgets a member. Returns it as the host was last shown it.
+    /// Removes a member, and returns it as last reported to the host.
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Member> {
         self.cards.remove(&id);
         self.foreign.remove(&id);
@@ -218,7 +218,7 @@ impl Table {
         down.iter().take(count).map(|entry| entry.who.id).collect()
     }
 
-    /// Members that have been down for long enough to be forgotten, and cards without a member.
+    /// The members that have been down for long enough to be reaped, and those of which only metadata is known.
     pub(super) fn expired(&self, now: Instant, dead: Duration, left: Duration) -> Vec<Uuid> {
         let over =
             |entry: &&Entry| !entry.is_live() && now.since(entry.since) >= if entry.has_left() { left } else { dead };

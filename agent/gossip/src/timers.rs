@@ -18,16 +18,18 @@ pub(super) enum Task {
     Suspicion(Uuid),
     /// Check whether the process of a suspect with this incarnation has ended.
     Ended(Identity, u16),
-    /// Ask a member for its own card if gossip has not brought it.
+    /// Request a member's metadata if gossip has not delivered it.
     Fetch(Uuid),
+    /// The timeout of a dial.
     Dial(u64),
-    /// The next ping, or the verdict, of a check.
+    /// The next ping, or the result, of a check.
     Check(u64),
     Join {
         ticket: u64,
         to: SocketAddr,
         tries: u32,
     },
+    /// The next gossip round of a leave, with the number of rounds so far.
     Farewell(u32),
     /// The next rows of a large push/pull.
     Merge,

@@ -2,9 +2,9 @@
 //! Lamport clock (Lamport 1978), and the window in which repeated events are recognised. Whether an event is meant for
 //! an agent is decided there, in `lictor_local::Heard`.
 //!
-//! An event is sent in packets like other news, and in every push/pull while it is in the window. So it also reaches
-//! agents that lost every packet or were cut off, as in Serf. An agent that has just joined takes over the clock and
-//! ignores earlier events.
+//! An event is broadcast in packets, and sent in every push/pull while it is in the window. So it also reaches agents
+//! that lost every packet or were partitioned, as in Serf. An agent that has just joined adopts the clock and ignores
+//! earlier events.
 
 use super::core::Gossip;
 use super::output::Output;
@@ -98,7 +98,7 @@ impl Announcement {
 }
 
 impl UserEvent {
-    /// Consul's index of a list that ends with this event: the halves of its id, one against the other.
+    /// Consul's index of a list that ends with this event: the XOR of the two halves of its ID.
     pub fn index(&self) -> u64 {
         let (upper, lower) = self.id.as_u64_pair();
         upper ^ lower
@@ -194,7 +194,7 @@ impl Gossip {
         Ok(Arc::new(event))
     }
 
-    /// An event was fired or received. If it is new, it is reported to the host and passed on.
+    /// An event was fired or received. If it is new, it is reported to the host and rebroadcast.
     pub(super) fn take_event(&mut self, event: UserEvent) {
         let item = wire::write(&Item::Event(event.clone()));
         if item.len() > EVENT_MAX {
@@ -211,7 +211,7 @@ impl Gossip {
         }
     }
 
-    /// Takes the events of a push/pull. An agent that has known no other member yet, live or dead, ignores the earlier
+    /// Handles the events of a push/pull. An agent that has known no other member yet, live or dead, ignores the earlier
     /// ones.
     pub(super) fn take_events(&mut self, clock: u64, events: Vec<UserEvent>) {
         if self.table.entries.is_empty() {

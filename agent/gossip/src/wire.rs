@@ -1,5 +1,6 @@
-//! The formats of everything that is sent beside foca's own messages: items in packets, requests and answers over TCP.
-//! Owns no state.
+//! The wire formats of all but foca's own messages: items in packets, and requests and responses over TCP.
+//!
+//! They are encoded with postcard, so the order of fields and variants must not change.
 
 use super::identity::{Identity, WireState};
 use super::keyring::{Key, KeyOrder, KeyRefused};
@@ -14,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What a member says about itself. The later start wins, then the later version.
+/// A member's name and tags. The higher counter wins, then the higher version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Card {
     pub(crate) id: Uuid,
@@ -55,18 +56,18 @@ pub(crate) enum Item {
         from: Identity,
     },
     Event(UserEvent),
-    /// Beside an ack: the sender's network coordinate.
+    /// Sent with an ack: the sender's network coordinate.
     Coordinate(Coordinate),
-    /// Beside every message of foca: the sender's cluster.
+    /// Sent with every message of foca: the sender's cluster.
     Cluster(Lineage),
-    /// Beside an ack, unless the sender's list has just changed.
+    /// Sent with an ack, unless the sender's list has just changed.
     Digest(Digest),
 }
 
 /// Checksums of a list of members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Digest {
-    /// Of the live members and their cards.
+    /// Of the live members and their metadata.
     pub(crate) live: u32,
     /// Of all members with their states, and the clock of user events.
     pub(crate) all: u32,
@@ -90,7 +91,7 @@ pub(crate) struct Left {
     pub(crate) prune: bool,
 }
 
-/// `from` got no answer from `who`. Distinct doubters shorten the suspicion (Lifeguard, section IV.B).
+/// `from` failed to reach `identity`. Each independent accuser shortens the suspicion (Lifeguard, section IV.B).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Doubt {
     pub(crate) who: Identity,
@@ -141,10 +142,10 @@ impl Sync {
     }
 }
 
-/// Who has named the address of a request.
+/// Where the address of a request came from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinKind {
-    /// No one: a member had it.
+    /// It is, or was, the address of a member.
     #[default]
     Remembered,
     /// `retry_join`.
@@ -153,7 +154,7 @@ pub enum JoinKind {
     Explicit,
 }
 
-/// Follows every request. Earlier releases neither send nor read it.
+/// The trailer of every request. Earlier releases neither send nor read it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub(crate) kind: JoinKind,
@@ -164,15 +165,15 @@ pub(crate) struct Origin {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
-    /// Asks to be let in, before the first gossip packet.
+    /// A join, sent before the first gossip packet.
     Join { name: NodeName, sync: Sync },
     /// The periodic push/pull, meant for this member only.
     Sync { target: Uuid, sync: Sync },
-    /// The fallback probe. It tells a suspect of the suspicion, which lets it refute in its answer.
+    /// The fallback probe. It tells a suspect of the suspicion, which lets it refute in its response.
     Ping { target: Uuid, suspected: Option<(u64, u16)> },
     /// A push/pull with any agent of this name, at the address where a member of that name was.
     Heir { name: NodeName, sync: Sync },
-    /// To do something with its keys, or with `trial` to say whether it could.
+    /// A keyring operation. With `dry_run`, the receiver only checks that it could apply it.
     Keys { target: Uuid, by: Uuid, order: KeyOrder, trial: bool },
     /// Requests the members, for the linked agent of another cluster that has this address.
     Link(SocketAddr),
@@ -191,14 +192,14 @@ pub enum Reply {
     Keys(Result<Vec<Key>, KeyRefused>),
 }
 
-/// A request or an answer, with the number that connects them, so that an old answer cannot be replayed.
+/// A request or a response, with a random number that pairs them, so that an old response cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Numbered<T> {
     pub(crate) number: u64,
     pub content: T,
 }
 
-/// Why a member did not let this agent in.
+/// Why a member refused a join or another request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefused {
     #[error("member of datacenter {theirs:?}, this agent is in {ours:?}: join a member of the same datacenter")]
@@ -252,7 +253,7 @@ pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// A request or a reply, and what follows it. Earlier releases neither send nor read that.
+/// Decodes a request or a response, and its trailer, which earlier releases neither send nor read.
 pub(crate) fn read_with_trailer<T: DeserializeOwned, U: DeserializeOwned>(
     bytes: &[u8],
 ) -> Option<(Numbered<T>, Option<U>)> {
@@ -270,8 +271,9 @@ pub(crate) fn append(payload: &mut Vec<u8>, item: &[u8], size_max: usize) -> boo
     true
 }
 
-/// Splits a payload into foca's part and the items that this release can read.
-/// Cards for which `is_known` holds, given their id and age, are skipped: each arrives many times, and its tags are
+/// Splits a payload into foca's part and the items that this release can decode.
+///
+/// Metadata for which `is_known` holds, given its ID and revision, is skipped: it arrives many times, and its tags are
 /// costly to decode.
 pub(crate) fn split(payload: &[u8], is_known: impl Fn(Uuid, (u64, u64)) -> bool) -> Option<(&[u8], Vec<Item>)> {
     let (swim, mut rest) = chop(payload)?;

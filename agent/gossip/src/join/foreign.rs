@@ -35,8 +35,9 @@ impl Gossip {
         }
         let Some(origin) = origin else {
             // The nearest refusal that an earlier release can read.
-            let [theirs, ours] = [ours, theirs].map(|lineage| format!("cluster {lineage}"));
-            return Some(Reply::Refused(JoinRefused::Label { theirs, ours }));
+            // The two sides swap, because the joiner reads it.
+            let refused = JoinRefused::Label { theirs: format!("cluster {ours}"), ours: format!("cluster {theirs}") };
+            return Some(Reply::Refused(refused));
         };
         if origin.kind == JoinKind::Explicit {
             if origin.has_servers && !self.has_servers() {
@@ -55,7 +56,7 @@ impl Gossip {
         Some(Reply::Refused(JoinRefused::Cluster { theirs: ours, servers }))
     }
 
-    /// Takes what a member of another cluster has said about the backups that were restored there.
+    /// Records `from` as a successor if its cluster was restored from a backup of this agent's.
     pub(crate) fn note_predecessors(&mut self, ticket: u64, from: SocketAddr, predecessors: &[Lineage]) {
         let is_own = |cluster: &Lineage| self.cluster.lineage == Some(*cluster) || self.cluster.history.knows(*cluster);
         if predecessors.iter().any(is_own) {

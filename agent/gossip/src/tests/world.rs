@@ -145,7 +145,7 @@ impl World {
         result
     }
 
-    /// Takes a process's outputs to where they belong.
+    /// Handles a process's outputs to where they belong.
     fn carry(&mut self, at: SocketAddr) {
         let Some(process) = self.processes.get_mut(&at) else { return };
         let number = process.number;
