@@ -4,15 +4,15 @@
 //! of servers, and may gossip about members of another one; their metadata identifies those.
 
 use super::core::Gossip;
-use super::exchange::Errand;
+use super::exchange::DialPurpose;
 use super::history::ClusterHistory;
 use super::identity::Identity;
 use super::lineage::{CLUSTER_TAG, LINEAGE_TAG, Lineage, PREDECESSORS_TAG};
 use super::member::is_server;
 use super::output::Output;
-use super::table::{Life, Table};
+use super::table::{MemberUpdate, Table};
 use super::user_event::Events;
-use super::wire::{self, Card, Item, JoinKind, JoinRefused, Origin, Sync};
+use super::wire::{self, Item, JoinKind, JoinRefused, NodeMeta, PushPull, RequestOrigin};
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -56,7 +56,7 @@ impl Gossip {
 
     /// Notes a client agent's servers after a change of the members.
     pub(super) fn update_history(&mut self) {
-        if !is_server(&self.card.tags) && self.has_servers() && self.cluster.history.update(self.table.members()) {
+        if !is_server(&self.meta.tags) && self.has_servers() && self.cluster.history.update(self.table.members()) {
             self.out.push(Output::History(self.cluster.history.clone()));
         }
     }
@@ -64,7 +64,7 @@ impl Gossip {
     /// The clusters whose backups were restored into this one, as its live servers say.
     pub(super) fn predecessors(&self) -> Vec<Lineage> {
         let others = self.table.members().filter(|member| member.is_live()).map(|member| &member.tags);
-        let list = std::iter::once(&self.card.tags).chain(others).find_map(|tags| tags.get(PREDECESSORS_TAG));
+        let list = std::iter::once(&self.meta.tags).chain(others).find_map(|tags| tags.get(PREDECESSORS_TAG));
         list.into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse).collect()
     }
 
@@ -79,14 +79,14 @@ impl Gossip {
     }
 
     /// Whether this start of a member is known to be in another cluster.
-    pub(super) fn is_excluded(&self, who: &Identity) -> bool {
-        self.table.foreign.get(&who.id).is_some_and(|counter| *counter >= who.counter)
+    pub(super) fn is_excluded(&self, identity: &Identity) -> bool {
+        self.table.foreign.get(&identity.id).is_some_and(|counter| *counter >= identity.counter)
     }
 
     /// The live servers that have a log of this cluster.
     pub(super) fn servers(&self) -> impl Iterator<Item = SocketAddr> {
         let others = self.table.members().filter(|member| member.is_live() && member.tags.contains_key(CLUSTER_TAG));
-        self.card.has_log().then(|| self.me().address).into_iter().chain(others.map(|member| member.address))
+        self.meta.has_log().then(|| self.me().address).into_iter().chain(others.map(|member| member.address))
     }
 
     pub(super) fn has_servers(&self) -> bool {
@@ -94,55 +94,56 @@ impl Gossip {
     }
 
     /// The cluster of a list's sender. A client agent of an earlier release is in those of its servers.
-    pub(super) fn lineage_of(&self, sync: &Sync) -> Option<Lineage> {
-        let of_servers = || sync.servers().filter_map(|(_, card)| card.lineage());
-        let own = sync.sender().and_then(Card::lineage);
+    pub(super) fn lineage_of(&self, state: &PushPull) -> Option<Lineage> {
+        let of_servers = || state.servers().filter_map(|(_, meta)| meta.lineage());
+        let own = state.sender().and_then(NodeMeta::lineage);
         own.or_else(|| of_servers().min_by_key(|lineage| self.is_foreign(Some(*lineage))))
     }
 
     /// Why an agent that has no cluster refuses to adopt that of a request.
-    pub(super) fn declines(&self, sync: &Sync, origin: Origin) -> Option<JoinRefused> {
+    pub(super) fn adoption_refusal(&self, state: &PushPull, origin: RequestOrigin) -> Option<JoinRefused> {
         let awaits_join = self.cluster.awaits_join && origin.kind != JoinKind::Explicit;
         // A new server would bootstrap among the client agents of another cluster.
-        let lacks_servers = is_server(&self.card.tags)
+        let lacks_servers = is_server(&self.meta.tags)
             && !origin.has_servers
-            && !sync.sender().is_some_and(|card| is_server(&card.tags));
+            && !state.sender().is_some_and(|meta| is_server(&meta.tags));
         let is_new = self.cluster.lineage.is_none() && origin.lineage.is_some();
         (is_new && (awaits_join || lacks_servers)).then_some(JoinRefused::NoCluster)
     }
 
     /// Whether a push/pull that no operator has asked for may be merged.
-    pub(super) fn accepts_sync(&self, sync: &Sync, origin: Option<Origin>) -> bool {
-        let is_known = self.table.get(sync.from.id).is_some();
-        !self.is_foreign(self.lineage_of(sync))
-            && (is_known || origin.and_then(|origin| self.declines(sync, origin)).is_none())
+    pub(super) fn accepts_push_pull(&self, state: &PushPull, origin: Option<RequestOrigin>) -> bool {
+        let is_known = self.table.get(state.from.id).is_some();
+        !self.is_foreign(self.lineage_of(state))
+            && (is_known || origin.and_then(|origin| self.adoption_refusal(state, origin)).is_none())
     }
 
     /// Whether a packet for this agent's node ID may be read.
     pub(super) fn accepts_packet(&mut self, now: Instant, sender: Identity, theirs: Option<Lineage>) -> bool {
         self.follow_bootstrap(now, sender.id, sender.counter, theirs);
         if self.is_foreign(theirs) || self.is_excluded(&sender) {
-            self.send_card(sender.address);
+            self.send_meta(sender.address);
             return false;
         }
         match self.cluster.lineage {
             // An earlier release names no cluster, so a member must have introduced it.
-            Some(_) => theirs.is_some() || self.table.get(sender.id).is_some() || sender.id == self.card.id,
+            Some(_) => theirs.is_some() || self.table.get(sender.id).is_some() || sender.id == self.meta.id,
             None => !self.cluster.awaits_join || !self.table.entries.is_empty(),
         }
     }
 
     /// Tells an agent of another cluster, which still lists this one, where it belongs.
-    pub(super) fn send_card(&mut self, to: SocketAddr) {
-        self.send_item(to, &wire::write(&Item::Card(self.card.clone())));
+    pub(super) fn send_meta(&mut self, to: SocketAddr) {
+        self.send_item(to, &wire::write(&Item::NodeMeta(self.meta.clone())));
     }
 
     /// Servers that have all lost their logs stay together while they bootstrap a new cluster.
     pub(super) fn follow_bootstrap(&mut self, now: Instant, id: Uuid, counter: u64, theirs: Option<Lineage>) {
-        let is_candidate = |card: &Card| is_server(&card.tags) && !card.has_log() && !self.is_foreign(card.lineage());
+        let is_candidate =
+            |meta: &NodeMeta| is_server(&meta.tags) && !meta.has_log() && !self.is_foreign(meta.lineage());
         if let Some(theirs) = theirs.filter(|_| self.is_foreign(theirs))
-            && is_candidate(&self.card)
-            && self.table.cards.get(&id).is_some_and(|card| card.counter == counter && is_candidate(card))
+            && is_candidate(&self.meta)
+            && self.table.metas.get(&id).is_some_and(|meta| meta.counter == counter && is_candidate(meta))
             && !self.has_servers()
         {
             self.set_lineage(now, theirs);
@@ -159,36 +160,37 @@ impl Gossip {
     pub(super) fn set_lineage(&mut self, now: Instant, lineage: Lineage) {
         let former = self.cluster.lineage.replace(lineage);
         self.out.push(Output::Cluster { lineage, former });
-        let mut tags = (*self.card.tags).clone();
+        let mut tags = (*self.meta.tags).clone();
         tags.remove(LINEAGE_TAG);
-        self.retag(tags);
+        self.update_tags(tags);
         // Servers without a log may be about to follow.
-        let decided = self.table.cards.values().filter(|card| card.has_log() || !is_server(&card.tags));
-        for card in decided.cloned().collect::<Vec<_>>() {
-            self.classify(now, &card);
+        let decided = self.table.metas.values().filter(|meta| meta.has_log() || !is_server(&meta.tags));
+        for meta in decided.cloned().collect::<Vec<_>>() {
+            self.update_foreign(now, &meta);
             // It has not left, and may follow. A leader would delete its node from a restored catalog.
-            if self.table.foreign.contains_key(&card.id) {
-                self.table.entries.entry(card.id).and_modify(|entry| entry.pruned = true);
-                self.touched.insert(card.id);
+            if self.table.foreign.contains_key(&meta.id) {
+                self.table.entries.entry(meta.id).and_modify(|entry| entry.pruned = true);
+                self.dirty.insert(meta.id);
             }
         }
     }
 
     /// Treats a member whose metadata names another cluster as having left. Only the metadata is rebroadcast: an
     /// earlier release would carry a leave or a failure into that cluster.
-    pub(super) fn classify(&mut self, now: Instant, card: &Card) {
-        self.table.foreign.remove(&card.id);
-        if !self.is_foreign(card.lineage()) {
+    pub(super) fn update_foreign(&mut self, now: Instant, meta: &NodeMeta) {
+        self.table.foreign.remove(&meta.id);
+        if !self.is_foreign(meta.lineage()) {
             return;
         }
-        let is_listed = self.table.shown(card.id).is_some();
-        if let Some(entry) = self.table.entries.get_mut(&card.id).filter(|entry| entry.who.counter <= card.counter) {
-            entry.left = Some(entry.who.counter);
+        let is_listed = self.table.reported(meta.id).is_some();
+        if let Some(entry) = self.table.entries.get_mut(&meta.id).filter(|entry| entry.identity.counter <= meta.counter)
+        {
+            entry.left = Some(entry.identity.counter);
             entry.pruned = !is_listed;
-            let down = Life::down(entry.who);
-            self.hear(now, down, false);
+            let down = MemberUpdate::down(entry.identity);
+            self.apply_update(now, down, false);
         }
-        self.table.foreign.insert(card.id, card.counter);
+        self.table.foreign.insert(meta.id, meta.counter);
     }
 
     /// Leaves this cluster for another, and forgets all its members.
@@ -197,12 +199,12 @@ impl Gossip {
         self.cluster.history.leave(lost);
         self.out.push(Output::History(self.cluster.history.clone()));
         self.announce_leave();
-        for who in std::mem::take(&mut self.probed) {
-            self.dismiss(now, who);
+        for identity in std::mem::take(&mut self.probed) {
+            self.remove_from_foca(now, identity);
         }
         self.table = Table::default();
         self.events = Events::default();
-        self.dials.retain(|_, dial| matches!(dial.errand, Errand::Join { .. } | Errand::Keys { .. }));
+        self.dials.retain(|_, dial| matches!(dial.purpose, DialPurpose::Join { .. } | DialPurpose::Keys { .. }));
         for merge in self.merges.iter_mut() {
             merge.discard();
         }
@@ -210,9 +212,9 @@ impl Gossip {
         self.links.clear();
         self.suspicions.clear();
         self.checks.clear();
-        self.news.clear();
-        self.queue.clear();
-        self.outbid(now, self.me().counter);
+        self.updates.clear();
+        self.broadcasts.clear();
+        self.raise_counter(now, self.me().counter);
         self.set_lineage(now, lineage);
     }
 }

@@ -1,30 +1,30 @@
 //! The state and the public methods of [`Gossip`]. `swim` drives foca, `exchange` talks to peers over TCP, and `join`
 //! handles joins.
 
-use super::check::{Check, Purpose};
+use super::check::{Check, CheckPurpose};
 use super::cluster::OwnCluster;
 use super::config::GossipConfig;
 use super::diagnosis::Symptoms;
-use super::digest::Comparison;
-use super::exchange::Dialing;
+use super::digest::DigestState;
+use super::exchange::PendingDial;
 use super::identity::{Codec, Identity};
-use super::join::Ticket;
+use super::join::PendingJoin;
 use super::keyring::{BadKey, Keyring};
 use super::lineage::{LINEAGE_TAG, Lineage};
 use super::link::Link;
 use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
 use super::output::{MemberEvent, Output, UnknownMember};
-use super::probing::Probing;
-use super::queue::{Key, Queue};
+use super::probing::ProbeTracker;
+use super::queue::{BroadcastQueue, Key};
 use super::rekey::Rekeying;
 use super::seal::{Plaintext, Seal};
 use super::suspicion::Suspicion;
-use super::table::{Life, Table};
+use super::table::{MemberUpdate, Table};
 use super::timers::{Task, Timers};
 use super::user_event::Events;
 use super::vivaldi::Vivaldi;
-use super::wire::{self, Card, Item, Left};
+use super::wire::{self, Item, Left, NodeMeta};
 use foca::{Foca, NoCustomBroadcast};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -38,23 +38,23 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Delay before an urgent broadcast is gossiped, instead of waiting for the next round.
-const URGENT: Duration = Duration::from_millis(10);
+const URGENT_DELAY: Duration = Duration::from_millis(10);
 /// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
 /// healed.
 const RECONNECTS_ALONE: u32 = 6;
 /// Size of [`Item::Cluster`] with its length.
-const CLUSTER_ITEM: usize = 11;
+const CLUSTER_ITEM_SIZE: usize = 11;
 /// Interval and number of the gossip rounds that announce a leave.
-const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
-const FAREWELLS: u32 = 10;
+const LEAVE_ROUND_INTERVAL: Duration = Duration::from_millis(100);
+const LEAVE_ROUNDS: u32 = 10;
 /// Maximum number of members that receive a leave message directly. Gossip carries it to the rest.
-const FAREWELL_DIRECT: usize = 64;
+const LEAVE_DIRECT_MAX: usize = 64;
 /// Maximum number of members for which every change of the list is reported at once.
 const SMALL_LIST: usize = 128;
 /// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a pass
 /// over all members.
-const LIST_PAUSE: Duration = Duration::from_millis(10);
-const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
+const REPORT_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Servers report this many times as often, since they write the changes to the catalog.
 const SERVER_LIST_RATE: u32 = 10;
 
@@ -80,60 +80,60 @@ pub(super) enum Phase {
     Gone,
 }
 
-pub(super) type Swimmer = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
+pub(super) type FocaInstance = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
 
 /// The membership protocol of one agent, as a state machine without I/O: packets, responses and time go in, [`Output`]s
 /// come out.
 pub struct Gossip {
     pub(super) config: GossipConfig,
     pub(super) swim_config: foca::Config,
-    pub(super) swim: Swimmer,
+    pub(super) swim: FocaInstance,
     /// This agent's incarnation, as in the last packet that foca wrote.
     pub(super) incarnation: u16,
     /// This agent's own name and tags.
-    pub(super) card: Card,
+    pub(super) meta: NodeMeta,
     pub(super) table: Table,
-    pub(super) comparison: Comparison,
+    pub(super) digests: DigestState,
     pub(super) cluster: OwnCluster,
     pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
     /// The members that foca probes: see `sample`.
     pub(super) probed: Vec<Identity>,
     /// Pending SWIM updates (alive, suspect, down), piggybacked on foca's messages.
-    pub(super) news: Queue,
+    pub(super) updates: BroadcastQueue,
     /// Pending broadcasts of our own items: metadata, leaves, suspect messages and user events.
-    pub(super) queue: Queue,
+    pub(super) broadcasts: BroadcastQueue,
     pub(super) events: Events,
     pub(super) seal: Seal,
     pub(super) timers: Timers,
-    pub(super) probing: Probing,
+    pub(super) probing: ProbeTracker,
     pub(super) symptoms: Symptoms,
     pub(super) vivaldi: Vivaldi,
     pub(super) coordinates: Option<BTreeMap<Uuid, Coordinate>>,
-    pub(super) dials: BTreeMap<u64, Dialing>,
+    pub(super) dials: BTreeMap<u64, PendingDial>,
     pub(super) checks: BTreeMap<u64, Check>,
     pub(super) next_sweep: Instant,
     /// Recent results of checks on members whose name or ID a joiner claims: when, and whether the member was alive.
-    pub(super) verdicts: BTreeMap<Identity, (Instant, bool)>,
-    pub(super) tickets: BTreeMap<u64, Ticket>,
+    pub(super) conflict_checks: BTreeMap<Identity, (Instant, bool)>,
+    pub(super) joins: BTreeMap<u64, PendingJoin>,
     pub(super) merges: VecDeque<Merge>,
     /// Keyring operations in progress, by ticket.
     pub(super) rekeying: BTreeMap<u64, Rekeying>,
     /// The member whose keyring change this agent has agreed to, and when that reservation expires.
-    pub(super) promised: Option<(Uuid, Instant)>,
+    pub(super) key_reservation: Option<(Uuid, Instant)>,
     pub(super) phase: Phase,
     pub(super) rng: Rng,
     /// The last ID that was given to a dial or a check.
-    pub(super) numbered: u64,
+    pub(super) last_id: u64,
     /// Members whose entries changed during the current call; [`Self::flush`] processes them.
-    pub(super) touched: BTreeSet<Uuid>,
+    pub(super) dirty: BTreeSet<Uuid>,
     /// Whether the next gossip round should start almost at once.
     pub(super) urgent: bool,
     next_gossip: Option<Instant>,
     /// The list differs from the one that was last reported.
     changed: bool,
     /// Earliest time of the next report of the list; `None`: at once.
-    pub(super) list_at: Option<Instant>,
+    pub(super) next_report: Option<Instant>,
     pub(super) out: Vec<Output>,
     pub(super) counts: GossipCounts,
 }
@@ -158,37 +158,37 @@ impl Gossip {
             swim: Foca::new(me, swim_config.clone(), swim_rng, Codec),
             swim_config,
             incarnation: 0,
-            card: Card { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
+            meta: NodeMeta { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
             table: Table::default(),
-            comparison: Comparison::default(),
+            digests: DigestState::default(),
             cluster: OwnCluster::default(),
             links: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             probed: Vec::new(),
-            news: Queue::default(),
-            queue: Queue::default(),
+            updates: BroadcastQueue::default(),
+            broadcasts: BroadcastQueue::default(),
             events: Events::default(),
             seal,
             timers: Timers::default(),
-            probing: Probing::default(),
+            probing: ProbeTracker::default(),
             symptoms: Symptoms::default(),
             vivaldi: Vivaldi::new(rng.split()),
             coordinates: None,
             dials: BTreeMap::new(),
             checks: BTreeMap::new(),
             next_sweep: now,
-            verdicts: BTreeMap::new(),
-            tickets: BTreeMap::new(),
+            conflict_checks: BTreeMap::new(),
+            joins: BTreeMap::new(),
             merges: VecDeque::new(),
             rekeying: BTreeMap::new(),
-            promised: None,
+            key_reservation: None,
             phase: Phase::Present,
-            numbered: 0,
-            touched: BTreeSet::new(),
+            last_id: 0,
+            dirty: BTreeSet::new(),
             urgent: false,
             next_gossip: None,
             changed: false,
-            list_at: None,
+            next_report: None,
             out: vec![Output::Changed],
             counts: GossipCounts::default(),
             rng,
@@ -202,7 +202,7 @@ impl Gossip {
             let first = gossip.rng.span(period);
             gossip.timers.set(now + first, task);
         }
-        gossip.adopt(now, gossip.card.lineage());
+        gossip.adopt(now, gossip.meta.lineage());
         Ok(gossip)
     }
 
@@ -233,7 +233,7 @@ impl Gossip {
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
         let own = self.coordinate()?;
         let others = self.coordinates.as_ref()?;
-        Some(if id == self.card.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
+        Some(if id == self.meta.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
     }
 
     /// The current identity of this agent. Its counter rises whenever the agent rejoins after it was declared dead.
@@ -245,11 +245,11 @@ impl Gossip {
     pub fn members(&self) -> Vec<Member> {
         let mut members: Vec<Member> = self.table.members().cloned().collect();
         members.push(Member {
-            id: self.card.id,
-            name: self.card.name.clone(),
+            id: self.meta.id,
+            name: self.meta.name.clone(),
             address: self.me().address,
             status: if self.phase == Phase::Present { MemberStatus::Alive } else { MemberStatus::Left },
-            tags: Arc::clone(&self.card.tags),
+            tags: Arc::clone(&self.meta.tags),
         });
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         members
@@ -260,7 +260,7 @@ impl Gossip {
     }
 
     pub fn counts(&self) -> GossipCounts {
-        GossipCounts { unhealthy: self.probing.unhealthy(), ..self.counts }
+        GossipCounts { unhealthy: self.probing.local_health(), ..self.counts }
     }
 
     /// This agent's network coordinate; `None` if coordinates are off.
@@ -284,23 +284,23 @@ impl Gossip {
     /// Runs all timers that have expired.
     pub fn timer(&mut self, now: Instant) {
         while let Some(task) = self.timers.due(now) {
-            self.perform(now, task);
+            self.run_task(now, task);
             self.flush(now);
         }
     }
 
-    fn perform(&mut self, now: Instant, task: Task) {
+    fn run_task(&mut self, now: Instant, task: Task) {
         match task {
-            Task::Farewell(said) => self.farewell(now, said),
-            Task::Dial(dial) => self.dial_timed_out(now, dial),
-            Task::List => self.list_at = self.list_at.filter(|at| *at > now),
+            Task::LeaveRound(rounds) => self.gossip_leave(now, rounds),
+            Task::DialTimeout(dial) => self.dial_timed_out(now, dial),
+            Task::ReportList => self.next_report = self.next_report.filter(|at| *at > now),
             // The remaining tasks stop once this agent has begun to leave.
             _ if self.phase != Phase::Present => {}
-            Task::Swim(timer) => self.swim_timer(now, timer),
+            Task::Foca(timer) => self.swim_timer(now, timer),
             Task::Gossip => {
                 if self.next_gossip.is_some_and(|at| at <= now) {
                     self.next_gossip = None;
-                    self.drive(now, |swim, caught| swim.gossip(caught));
+                    self.drive_foca(now, |swim, effects| swim.gossip(effects));
                 }
             }
             Task::PushPull => {
@@ -308,11 +308,11 @@ impl Gossip {
                     self.push_pull(now);
                 }
                 // As memberlist does: rarer in large clusters, where each costs more.
-                let stretch = (self.table.living().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
+                let stretch = (self.table.live_count().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
                 self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
             }
             Task::Reconnect(step) => {
-                if step == 0 || self.table.living() == 0 {
+                if step == 0 || self.table.live_count() == 0 {
                     self.reconnect(now);
                 }
                 let next = Task::Reconnect((step + 1) % RECONNECTS_ALONE);
@@ -324,38 +324,38 @@ impl Gossip {
                 self.timers.set(now + self.config.reap_period(), Task::Reap);
             }
             Task::Suspicion(id) => self.suspicion_due(now, id),
-            Task::Ended(who, incarnation) => {
-                if self.is_suspect(&who, incarnation) {
-                    self.start_check(now, who, Purpose::Ended(incarnation));
+            Task::ExitCheck(identity, incarnation) => {
+                if self.is_suspect(&identity, incarnation) {
+                    self.start_check(now, identity, CheckPurpose::Exited(incarnation));
                 }
             }
-            Task::Fetch(id) => self.fetch(now, id),
-            Task::Merge => self.merge_on(now),
+            Task::FetchMeta(id) => self.fetch_meta(now, id),
+            Task::Merge => self.continue_merge(now),
             Task::Check(check) => self.check_due(now, check),
-            Task::Join { ticket, to, tries } => self.ask_to_join(now, ticket, to, tries),
+            Task::Join { ticket, to, tries } => self.send_join(now, ticket, to, tries),
         }
     }
 
     /// Replaces this agent's tags and broadcasts them.
     pub fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
-        self.retag(tags);
-        if let Some(lineage) = self.card.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
+        self.update_tags(tags);
+        if let Some(lineage) = self.meta.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
             self.set_lineage(now, lineage);
         }
         self.flush(now);
     }
 
-    pub(super) fn retag(&mut self, mut tags: BTreeMap<String, String>) {
+    pub(super) fn update_tags(&mut self, mut tags: BTreeMap<String, String>) {
         if let (None, Some(lineage)) = (Lineage::of_tags(&tags), self.cluster.lineage) {
             tags.insert(LINEAGE_TAG.to_owned(), lineage.to_string());
         }
-        if *self.card.tags == tags {
+        if *self.meta.tags == tags {
             return;
         }
-        self.card.version += 1;
-        self.card.tags = Arc::new(tags);
+        self.meta.version += 1;
+        self.meta.tags = Arc::new(tags);
         self.out.push(Output::Changed);
-        self.publish(&self.card.clone());
+        self.broadcast_meta(&self.meta.clone());
     }
 
     /// Announces that this agent leaves; [`Output::Gone`] reports the end of the announcement.
@@ -364,30 +364,30 @@ impl Gossip {
             return;
         }
         let item = self.announce_leave();
-        self.queue.clear();
-        self.queue.push(Key::Left(self.card.id), u32::MAX, || item);
+        self.broadcasts.clear();
+        self.broadcasts.push(Key::Left(self.meta.id), u32::MAX, || item);
         self.phase = Phase::Leaving;
         self.out.push(Output::Changed);
-        self.timers.set(now, Task::Farewell(0));
+        self.timers.set(now, Task::LeaveRound(0));
     }
 
     /// Sends the leave message directly to some members, and returns it encoded.
     pub(super) fn announce_leave(&mut self) -> Vec<u8> {
-        let left = Left { id: self.card.id, counter: self.me().counter, forced: false, prune: false };
+        let left = Left { id: self.meta.id, counter: self.me().counter, forced: false, prune: false };
         let item = wire::write(&Item::Left(left));
-        let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.who.address).collect();
+        let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.identity.address).collect();
         self.rng.shuffle(&mut to);
-        to.truncate(FAREWELL_DIRECT);
+        to.truncate(LEAVE_DIRECT_MAX);
         for to in to {
             self.send_item(to, &item);
         }
         item
     }
 
-    fn farewell(&mut self, now: Instant, said: u32) {
-        if said < FAREWELLS && self.table.living() > 0 {
-            self.drive(now, |swim, caught| swim.gossip(caught));
-            self.timers.set(now + FAREWELL_PERIOD, Task::Farewell(said + 1));
+    fn gossip_leave(&mut self, now: Instant, rounds: u32) {
+        if rounds < LEAVE_ROUNDS && self.table.live_count() > 0 {
+            self.drive_foca(now, |swim, effects| swim.gossip(effects));
+            self.timers.set(now + LEAVE_ROUND_INTERVAL, Task::LeaveRound(rounds + 1));
         } else if self.phase == Phase::Leaving {
             self.phase = Phase::Gone;
             self.dials.clear();
@@ -401,22 +401,22 @@ impl Gossip {
     /// # Errors
     /// [`UnknownMember`] when no member has this name.
     pub fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> Result<(), UnknownMember> {
-        let found: Vec<Identity> = self.table.named(name).map(|entry| entry.who).collect();
-        if !self.unlink(name) && found.is_empty() && folded(name) != folded(&self.card.name) {
+        let found: Vec<Identity> = self.table.named(name).map(|entry| entry.identity).collect();
+        if !self.unlink(name) && found.is_empty() && folded(name) != folded(&self.meta.name) {
             return Err(UnknownMember(name.to_owned()));
         }
-        for who in found {
-            self.take_left(now, Left { id: who.id, counter: who.counter, forced: true, prune });
+        for identity in found {
+            self.handle_leave(now, Left { id: identity.id, counter: identity.counter, forced: true, prune });
         }
         self.flush(now);
         Ok(())
     }
 
     /// Handles a voluntary or forced leave, and rebroadcasts it if it is new.
-    pub(super) fn take_left(&mut self, now: Instant, left: Left) {
+    pub(super) fn handle_leave(&mut self, now: Instant, left: Left) {
         let Some(entry) = self.table.entries.get_mut(&left.id) else { return };
         let known = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
-        if known || entry.who.counter > left.counter || (left.forced && entry.is_live()) {
+        if known || entry.identity.counter > left.counter || (left.forced && entry.is_live()) {
             return;
         }
         entry.left = entry.left.max(Some(left.counter));
@@ -424,38 +424,39 @@ impl Gossip {
         if entry.is_live() {
             // The intent to leave is a message of its own: a bare Down would look like a failure to a member that
             // receives it first.
-            let down = Life::down(entry.who);
-            self.hear(now, down, false);
+            let down = MemberUpdate::down(entry.identity);
+            self.apply_update(now, down, false);
         }
-        self.touched.insert(left.id);
-        let times = self.transmissions() * 2;
-        self.queue.push(Key::Left(left.id), times, || wire::write(&Item::Left(left)));
+        self.dirty.insert(left.id);
+        let transmits = self.retransmit_limit() * 2;
+        self.broadcasts.push(Key::Left(left.id), transmits, || wire::write(&Item::Left(left)));
         self.urgent = true;
     }
 
     /// Queues a member's metadata for broadcast. If it is too large for a packet, only push/pull spreads it.
-    pub(super) fn publish(&mut self, card: &Card) {
-        let bytes = wire::write(&Item::Card(card.clone()));
-        let room = self.packet_room().saturating_sub(2 + CLUSTER_ITEM + self.swim_config.max_packet_size.get());
+    pub(super) fn broadcast_meta(&mut self, meta: &NodeMeta) {
+        let bytes = wire::write(&Item::NodeMeta(meta.clone()));
+        let room =
+            self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.swim_config.max_packet_size.get());
         if bytes.len() + 2 <= room {
-            let times = self.transmissions();
-            self.queue.push(Key::Card(card.id), times, || bytes);
+            let transmits = self.retransmit_limit();
+            self.broadcasts.push(Key::NodeMeta(meta.id), transmits, || bytes);
             self.urgent = true;
         }
     }
 
-    pub(super) fn packet_room(&self) -> usize {
+    pub(super) fn payload_size_max(&self) -> usize {
         self.config.packet_size_max.saturating_sub(self.seal.overhead())
     }
 
     /// How often each broadcast is transmitted: memberlist's 4 x ceil(log10(n + 1)).
-    pub(super) fn transmissions(&self) -> u32 {
-        4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
+    pub(super) fn retransmit_limit(&self) -> u32 {
+        4 * ((self.table.live_count() + 2) as f64).log10().ceil() as u32
     }
 
-    pub(super) fn forget(&mut self, now: Instant, members: Vec<Uuid>) {
+    pub(super) fn remove_members(&mut self, now: Instant, members: Vec<Uuid>) {
         for id in members {
-            self.comparison.note_change(now);
+            self.digests.note_change(now);
             self.vivaldi.forget(id);
             if let Some(coordinates) = &mut self.coordinates {
                 coordinates.remove(&id);
@@ -468,27 +469,27 @@ impl Gossip {
     }
 
     fn reap(&mut self, now: Instant) {
-        self.forget(now, self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
-        let verdict_max = Duration::from_secs(10);
-        self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
+        self.remove_members(now, self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
+        let max_age = Duration::from_secs(10);
+        self.conflict_checks.retain(|_, (at, _)| now.since(*at) < max_age);
     }
 
     /// Runs at the end of every call: processes the changed members, and schedules a gossip round if broadcasts are
     /// pending.
     pub(super) fn flush(&mut self, now: Instant) {
-        while let Some(id) = self.touched.pop_first() {
-            self.comparison.note_change(now);
-            if id != self.card.id {
-                self.settle(now, id);
+        while let Some(id) = self.dirty.pop_first() {
+            self.digests.note_change(now);
+            if id != self.meta.id {
+                self.refresh_member(now, id);
             }
         }
-        self.tell_list(now);
+        self.report_list(now);
         if self.phase != Phase::Present {
             return;
         }
-        let waits = !self.news.is_empty() || !self.queue.is_empty();
-        if waits && self.table.living() > 0 {
-            let at = now + if self.urgent { URGENT } else { self.config.gossip_period };
+        let has_pending = !self.updates.is_empty() || !self.broadcasts.is_empty();
+        if has_pending && self.table.live_count() > 0 {
+            let at = now + if self.urgent { URGENT_DELAY } else { self.config.gossip_period };
             if self.next_gossip.is_none_or(|next| next > at) {
                 self.next_gossip = Some(at);
                 self.timers.set(at, Task::Gossip);
@@ -498,48 +499,48 @@ impl Gossip {
     }
 
     /// Reports to the host that the list has changed. In a large cluster, several changes share one report.
-    fn tell_list(&mut self, now: Instant) {
-        if !self.changed || self.list_at.is_some_and(|at| at > now) {
+    fn report_list(&mut self, now: Instant) {
+        if !self.changed || self.next_report.is_some_and(|at| at > now) {
             return;
         }
         self.changed = false;
         self.out.push(Output::Changed);
-        self.list_at = None;
-        let large = u32::try_from(self.table.living().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
+        self.next_report = None;
+        let large = u32::try_from(self.table.live_count().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
         if large > 0 {
-            let rate = if is_server(&self.card.tags) { SERVER_LIST_RATE } else { 1 };
-            let at = now + LIST_PAUSE.saturating_mul(large).min(LIST_PAUSE_MAX) / rate;
-            self.list_at = Some(at);
-            self.timers.set(at, Task::List);
+            let rate = if is_server(&self.meta.tags) { SERVER_LIST_RATE } else { 1 };
+            let at = now + REPORT_DELAY_PER_MEMBER.saturating_mul(large).min(REPORT_DELAY_MAX) / rate;
+            self.next_report = Some(at);
+            self.timers.set(at, Task::ReportList);
         }
     }
 
     /// Updates the list with what is known of a member, and reports the change to the host.
-    fn settle(&mut self, now: Instant, id: Uuid) {
+    fn refresh_member(&mut self, now: Instant, id: Uuid) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         if entry.is_live() {
             entry.pruned = false;
-            if !self.table.cards.contains_key(&id) {
-                let pause = Duration::from_millis(500);
-                let at = now + pause + self.rng.span(pause);
-                self.timers.set(at, Task::Fetch(id));
+            if !self.table.metas.contains_key(&id) {
+                let delay = Duration::from_millis(500);
+                let at = now + delay + self.rng.span(delay);
+                self.timers.set(at, Task::FetchMeta(id));
             }
         }
-        let Some(event) = self.table.shift(id) else { return };
+        let Some(event) = self.table.refresh(id) else { return };
         if self.cluster.lineage.is_none() {
-            let live = self.table.shown(id).filter(|member| member.is_live());
+            let live = self.table.reported(id).filter(|member| member.is_live());
             self.adopt(now, live.and_then(|member| Lineage::of_tags(&member.tags)));
         }
         self.changed = true;
-        if self.table.shown(id).is_some_and(Member::is_server) {
+        if self.table.reported(id).is_some_and(Member::is_server) {
             // Requests are routed by the list, so this change does not wait for others.
-            self.list_at = None;
+            self.next_report = None;
         }
         if !matches!(event, None | Some(MemberEvent::Updated(_))) {
             self.urgent = true;
         }
         self.out.extend(event.map(Output::Event));
-        self.compare_names(now, id);
+        self.resolve_name_conflicts(now, id);
     }
 
     /// Enforces that a name belongs to one member.
@@ -547,33 +548,33 @@ impl Gossip {
     /// A live holder displaces those that failed or left. Two live holders at one address are a restart with an emptied
     /// data directory, so the earlier one is removed. Two live holders at different addresses are reported as a
     /// conflict.
-    fn compare_names(&mut self, now: Instant, id: Uuid) {
-        let Some(name) = self.table.shown(id).map(|member| member.name.clone()) else { return };
+    fn resolve_name_conflicts(&mut self, now: Instant, id: Uuid) {
+        let Some(name) = self.table.reported(id).map(|member| member.name.clone()) else { return };
         let mut holders: Vec<(Identity, bool)> =
-            self.table.named(&name).map(|entry| (entry.who, entry.is_live())).collect();
-        if folded(&name) == folded(&self.card.name) {
+            self.table.named(&name).map(|entry| (entry.identity, entry.is_live())).collect();
+        if folded(&name) == folded(&self.meta.name) {
             holders.push((self.me(), self.is_present()));
         }
-        let Some(&(this, lives)) = holders.iter().find(|(who, _)| who.id == id) else { return };
-        for (other, other_lives) in holders.into_iter().filter(|(who, _)| who.id != id) {
+        let Some(&(this, is_live)) = holders.iter().find(|(identity, _)| identity.id == id) else { return };
+        for (other, other_is_live) in holders.into_iter().filter(|(identity, _)| identity.id != id) {
             let earlier = if (this.counter, this.id) < (other.counter, other.id) { this } else { other };
-            match (lives, other_lives) {
-                (true, true) if this.address == other.address && earlier.id != self.card.id => {
+            match (is_live, other_is_live) {
+                (true, true) if this.address == other.address && earlier.id != self.meta.id => {
                     let left = Left { id: earlier.id, counter: earlier.counter, forced: false, prune: true };
-                    self.take_left(now, left);
+                    self.handle_leave(now, left);
                 }
                 (true, true) => self.report_conflict(id, name.clone(), other.id, other.address, this.address),
-                (true, false) => self.take_off(other.id),
-                (false, true) => self.take_off(id),
+                (true, false) => self.prune(other.id),
+                (false, true) => self.prune(id),
                 (false, false) => {}
             }
         }
     }
 
-    fn take_off(&mut self, id: Uuid) {
+    fn prune(&mut self, id: Uuid) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         entry.pruned = true;
-        let event = self.table.shift(id).flatten();
+        let event = self.table.refresh(id).flatten();
         self.out.extend(event.map(Output::Event));
     }
 

@@ -6,7 +6,7 @@ use super::keyring::{BadKey, Key, NONCE};
 use super::lineage::Lineage;
 use super::output::JoinError;
 use super::seal::{Kind, Seal};
-use super::wire::{self, Ask, JoinRefused, Numbered, Reply, Sync};
+use super::wire::{self, JoinRefused, Numbered, PushPull, Request, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::NodeName;
 use std::collections::BTreeMap;
@@ -16,14 +16,14 @@ use uuid::Uuid;
 
 /// How many probes in a row must have been answered over TCP alone, and for how long, before UDP counts as blocked.
 const FALLBACKS_MIN: u32 = 5;
-const FALLBACKS_FOR: Duration = Duration::from_secs(10);
+const FALLBACKS_DURATION_MIN: Duration = Duration::from_secs(10);
 /// Other members probe an agent about once a second, so one that receives nothing for this long is unreachable.
 const RECEIVED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a refused joiner is reported: two default intervals of `retry_join`, and some more.
-const JOINER_FOR: Duration = Duration::from_secs(75);
+const JOINER_TTL: Duration = Duration::from_secs(75);
 const JOINERS_MAX: usize = 8;
 /// How long a server of another cluster is reported: several periods of push/pull.
-const FOREIGN_FOR: Duration = Duration::from_secs(300);
+const FOREIGN_SERVER_TTL: Duration = Duration::from_secs(300);
 
 /// How the other members reach this agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,21 +88,22 @@ impl Symptoms {
     /// Keeps one error. A refusal says more than silence, and the same address stays so that the report is stable.
     pub(super) fn join_failed(&mut self, to: SocketAddr, error: JoinError) {
         let is_refusal = |error: &JoinError| matches!(error, JoinError::Refused(_));
-        let replaces = |(kept_to, kept): &(_, _)| *kept_to == to || (is_refusal(&error) && !is_refusal(kept));
+        let replaces =
+            |(previous_to, previous): &(_, _)| *previous_to == to || (is_refusal(&error) && !is_refusal(previous));
         if self.join_error.as_ref().is_none_or(replaces) {
             self.join_error = Some((to, error));
         }
     }
 
-    pub(super) fn answered_joiner(&mut self, now: Instant, joiner: SocketAddr, name: &NodeName, reply: &Reply) {
-        self.refused_joiners.retain(|_, (at, ..)| now.since(*at) < JOINER_FOR);
+    pub(super) fn on_join_request(&mut self, now: Instant, joiner: SocketAddr, name: &NodeName, response: &Response) {
+        self.refused_joiners.retain(|_, (at, ..)| now.since(*at) < JOINER_TTL);
         let has_room = self.refused_joiners.len() < JOINERS_MAX || self.refused_joiners.contains_key(&joiner);
-        match reply {
-            Reply::Refused(JoinRefused::NoCluster) => {}
-            Reply::Refused(why) if has_room => {
+        match response {
+            Response::Refused(JoinRefused::NoCluster) => {}
+            Response::Refused(why) if has_room => {
                 self.refused_joiners.insert(joiner, (now, name.clone(), why.clone()));
             }
-            Reply::State(_) => {
+            Response::State(_) => {
                 self.refused_joiners.remove(&joiner);
             }
             _ => {}
@@ -111,7 +112,7 @@ impl Symptoms {
 
     fn reachability(&self, now: Instant) -> Reachability {
         match self.fallbacks {
-            Some((since, count)) if count >= FALLBACKS_MIN && now.since(since) >= FALLBACKS_FOR => {
+            Some((since, count)) if count >= FALLBACKS_MIN && now.since(since) >= FALLBACKS_DURATION_MIN => {
                 let receives = self.received.is_some_and(|at| at > since && now.since(at) < RECEIVED_WITHIN);
                 if receives { Reachability::TcpOnly } else { Reachability::None }
             }
@@ -123,21 +124,25 @@ impl Symptoms {
 impl Gossip {
     #[doc(hidden)]
     pub fn diagnosis(&mut self, now: Instant) -> Diagnosis {
-        if self.table.living() == 0 {
+        if self.table.live_count() == 0 {
             self.symptoms.fallbacks = None;
         } else {
             self.symptoms.join_error = None;
         }
         let Symptoms { join_error, refused_joiners, .. } = &self.symptoms;
-        let recent = refused_joiners.iter().filter(|(_, (at, ..))| now.since(*at) < JOINER_FOR);
+        let recent = refused_joiners.iter().filter(|(_, (at, ..))| now.since(*at) < JOINER_TTL);
         let linked = self.links.values().filter_map(|link| Some((link.members.first()?, link.lineage)));
         Diagnosis {
             links: linked
                 .filter(|(agent, _)| agent.is_live())
                 .map(|(agent, lineage)| (agent.name.clone(), lineage))
                 .collect(),
-            has_foreign_servers: self.symptoms.foreign_server.is_some_and(|at| now.since(at) < FOREIGN_FOR),
-            namesake: self.table.named(&self.card.name).find(|other| other.is_live()).map(|other| other.who.address),
+            has_foreign_servers: self.symptoms.foreign_server.is_some_and(|at| now.since(at) < FOREIGN_SERVER_TTL),
+            namesake: self
+                .table
+                .named(&self.meta.name)
+                .find(|other| other.is_live())
+                .map(|other| other.identity.address),
             reachability: self.symptoms.reachability(now),
             join_error: join_error.clone(),
             refused_joiners: recent.map(|(joiner, (_, name, why))| (*joiner, name.clone(), why.clone())).collect(),
@@ -166,17 +171,17 @@ impl Inquiry {
         let from = Identity { id: Uuid::nil(), counter: 0, address: ([0, 0, 0, 0], 0).into() };
         let datacenter = self.datacenter.clone();
         let label = String::new();
-        let sync = Sync { datacenter, label, from, rows: Vec::new(), event_clock: 0, events: Vec::new() };
-        let content = Ask::Sync { target: Uuid::nil(), sync };
-        self.seal.close(Kind::Request, &wire::write(&Numbered { number: 1, content }))
+        let state = PushPull { datacenter, label, from, rows: Vec::new(), event_clock: 0, events: Vec::new() };
+        let content = Request::PushPull { target: Uuid::nil(), state };
+        self.seal.wrap(Kind::Request, &wire::write(&Numbered { number: 1, content }))
     }
 
     /// # Errors
     /// Why the member would refuse a join.
     pub fn read(&self, response: &[u8]) -> Result<(), JoinError> {
-        match Gossip::read_reply(&self.seal, 1, response)?.0 {
-            Reply::Refused(JoinRefused::NotMe) => Ok(()),
-            Reply::Refused(why) => Err(why.into()),
+        match Gossip::decode_response(&self.seal, 1, response)?.0 {
+            Response::Refused(JoinRefused::NotMe) => Ok(()),
+            Response::Refused(why) => Err(why.into()),
             _ => Err(JoinError::Unreadable),
         }
     }

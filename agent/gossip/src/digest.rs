@@ -4,7 +4,7 @@
 
 use super::core::Gossip;
 use super::identity::{Identity, WireState};
-use super::wire::{self, Card, Digest};
+use super::wire::{self, Digest, NodeMeta};
 use lictor_base::time::Instant;
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ const MEMBERS_PER_MISMATCH: usize = 128;
 const REPAIRS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
+pub(super) struct DigestState {
     changed: Instant,
     /// The digest of the other members, cached because it takes a pass over all of them.
     others: Option<Digest>,
@@ -34,7 +34,7 @@ pub(super) struct Comparison {
     repairs: u32,
 }
 
-impl Comparison {
+impl DigestState {
     pub(super) const fn note_change(&mut self, now: Instant) {
         self.changed = now;
         self.others = None;
@@ -44,8 +44,8 @@ impl Comparison {
 
 impl Digest {
     /// Adds a member. The sum does not depend on the order, because each agent adds its own row last.
-    fn with_member(self, who: Identity, card: Option<&Card>, state: MemberState) -> Self {
-        let start = (who, card.map(Card::age));
+    fn with_member(self, identity: Identity, meta: Option<&NodeMeta>, state: MemberState) -> Self {
+        let start = (identity, meta.map(NodeMeta::revision));
         let live = if matches!(state, MemberState::Live(..)) { checksum(&start) } else { 0 };
         Self { live: self.live.wrapping_add(live), all: self.all.wrapping_add(checksum(&(start, state))) }
     }
@@ -64,49 +64,49 @@ fn checksum(record: &impl Serialize) -> u32 {
 impl Gossip {
     pub(super) fn digest(&mut self, now: Instant) -> Option<Digest> {
         let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
-        if now.since(self.comparison.changed) < settling {
+        if now.since(self.digests.changed) < settling {
             return None;
         }
-        let others = self.comparison.others.unwrap_or_else(|| self.digest_of_others());
-        self.comparison.others = Some(others);
+        let others = self.digests.others.unwrap_or_else(|| self.digest_of_others());
+        self.digests.others = Some(others);
         let digest =
-            others.with_member(self.me(), Some(&self.card), MemberState::Live(WireState::Alive, self.incarnation));
+            others.with_member(self.me(), Some(&self.meta), MemberState::Live(WireState::Alive, self.incarnation));
         Some(Digest { all: digest.all.wrapping_add(checksum(&self.events.clock())), ..digest })
     }
 
     fn digest_of_others(&self) -> Digest {
-        let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.who));
+        let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity));
         entries.fold(Digest::default(), |digest, entry| {
             let state = match entry.is_live() {
                 true => MemberState::Live(entry.state.into(), entry.incarnation),
                 false => MemberState::Down { left: entry.has_left(), pruned: entry.pruned },
             };
-            digest.with_member(entry.who, self.table.cards.get(&entry.who.id), state)
+            digest.with_member(entry.identity, self.table.metas.get(&entry.identity.id), state)
         })
     }
 
     /// Compares the digest of an ack with the local one, and starts a push/pull after repeated mismatches.
     pub(super) fn compare_lists(&mut self, now: Instant, with: Identity, theirs: Option<Digest>) {
-        self.comparison.received = theirs;
+        self.digests.received = theirs;
         let Some((own, theirs)) = self.digest(now).zip(theirs) else { return };
-        let spread = 1 + (self.table.living() / MEMBERS_PER_MISMATCH) as u32;
-        let needed = MISMATCHES_MIN + checksum(&self.card.id) % spread;
-        let Comparison { mismatches, repaired_digest, repairs, .. } = &mut self.comparison;
+        let spread = 1 + (self.table.live_count() / MEMBERS_PER_MISMATCH) as u32;
+        let needed = MISMATCHES_MIN + checksum(&self.meta.id) % spread;
+        let DigestState { mismatches, repaired_digest, repairs, .. } = &mut self.digests;
         *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
         let count = if *repaired_digest == own.live { *repairs } else { 0 };
         if *mismatches >= needed && count < REPAIRS_MAX {
             *mismatches = 0;
             *repaired_digest = own.live;
             *repairs = count + 1;
-            self.sync(now, with.id, with.address, false);
+            self.push_pull_with(now, with.id, with.address, false);
         }
     }
 
     /// The member that was probed last is as random as the partner of a push/pull. Each ack saves at most one.
     pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
         // The clock does not show that an event before the last is missing.
-        let has_events = self.comparison.event_clock != self.events.clock();
-        self.comparison.event_clock = self.events.clock();
-        self.comparison.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))
+        let has_events = self.digests.event_clock != self.events.clock();
+        self.digests.event_clock = self.events.clock();
+        self.digests.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))
     }
 }

@@ -5,10 +5,10 @@ use super::identity::{Identity, WireState};
 use super::lineage::Lineage;
 use super::merge::SLICE;
 use super::output::{DialError, JoinError, Output};
-use super::seal::{Kind, Seal, Unopened};
-use super::table::{Entry, Life};
+use super::seal::{Kind, OpenError, Seal};
+use super::table::{Entry, MemberUpdate};
 use super::timers::Task;
-use super::wire::{self, Ask, JoinKind, JoinRefused, Numbered, Origin, Reply, Row, Sync};
+use super::wire::{self, JoinKind, JoinRefused, Numbered, PushPull, Request, RequestOrigin, Response, Row};
 use bytes::Bytes;
 use foca::{Header, Message, State};
 use lictor_base::time::Instant;
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// What a dial is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Errand {
+pub(super) enum DialPurpose {
     Join {
         ticket: u64,
         to: SocketAddr,
@@ -27,10 +27,10 @@ pub(super) enum Errand {
     },
     /// `is_retry` marks the second attempt, made if the first one gave this agent a new identity or reached another
     /// agent than intended.
-    Sync {
+    PushPull {
         target: Uuid,
-        with: SocketAddr,
-        again: bool,
+        address: SocketAddr,
+        is_retry: bool,
     },
     Fallback {
         target: Identity,
@@ -46,31 +46,32 @@ pub(super) enum Errand {
 }
 
 #[derive(Debug)]
-pub(super) struct Dialing {
-    pub(super) errand: Errand,
+pub(super) struct PendingDial {
+    pub(super) purpose: DialPurpose,
     number: u64,
 }
 
 impl Gossip {
     /// Has the host send a request. Returns `false` if too many dials are open.
-    pub(super) fn dial(&mut self, now: Instant, to: SocketAddr, errand: Errand, ask: Ask) -> bool {
+    pub(super) fn dial(&mut self, now: Instant, to: SocketAddr, purpose: DialPurpose, request: Request) -> bool {
         if self.dials.len() >= self.config.dials_max {
             self.counts.dials_dropped += 1;
             return false;
         }
-        self.numbered += 1;
-        let dial = self.numbered;
+        self.last_id += 1;
+        let dial = self.last_id;
         let number = self.rng.number();
         // Keys never travel in plain text.
-        let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
-        let kind = if let Errand::Join { ticket, .. } = errand { self.kind_of(ticket) } else { JoinKind::Remembered };
+        let wrap = if matches!(request, Request::Keys { .. }) { Seal::wrap_encrypted } else { Seal::wrap };
+        let kind =
+            if let DialPurpose::Join { ticket, .. } = purpose { self.kind_of(ticket) } else { JoinKind::Remembered };
         // Skipped for the frequent probes, since finding the servers takes a pass over all members.
-        let has_servers = !matches!(ask, Ask::Ping { .. } | Ask::Keys { .. }) && self.has_servers();
-        let origin = Origin { kind, lineage: self.cluster.lineage, has_servers };
-        let payload = wire::write(&(Numbered { number, content: ask }, origin));
-        let body = Bytes::from(close(&mut self.seal, Kind::Request, &payload));
-        self.dials.insert(dial, Dialing { errand, number });
-        self.timers.set(now + self.config.dial_timeout, Task::Dial(dial));
+        let has_servers = !matches!(request, Request::Ping { .. } | Request::Keys { .. }) && self.has_servers();
+        let origin = RequestOrigin { kind, lineage: self.cluster.lineage, has_servers };
+        let payload = wire::write(&(Numbered { number, content: request }, origin));
+        let body = Bytes::from(wrap(&mut self.seal, Kind::Request, &payload));
+        self.dials.insert(dial, PendingDial { purpose, number });
+        self.timers.set(now + self.config.dial_timeout, Task::DialTimeout(dial));
         self.out.push(Output::Dial { to, dial, body });
         true
     }
@@ -81,31 +82,31 @@ impl Gossip {
 
     /// The result of a dial. An unknown dial, or one that timed out, is ignored.
     pub fn answered(&mut self, now: Instant, dial: u64, result: Result<Bytes, DialError>) {
-        let Some(Dialing { errand, number }) = self.dials.remove(&dial) else { return };
+        let Some(PendingDial { purpose, number }) = self.dials.remove(&dial) else { return };
         if self.phase != Phase::Present {
             return;
         }
-        let reply = match result {
+        let response = match result {
             Ok(bytes) if bytes.len() > self.config.body_size_max => Err(JoinError::Unreadable),
-            Ok(bytes) => Self::read_reply(&self.seal, number, &bytes),
+            Ok(bytes) => Self::decode_response(&self.seal, number, &bytes),
             Err(error) => Err(JoinError::Dial(error)),
         };
-        if let (Errand::Join { ticket, to, .. }, Ok((_, predecessors))) = (&errand, &reply) {
+        if let (DialPurpose::Join { ticket, to, .. }, Ok((_, predecessors))) = (&purpose, &response) {
             self.note_predecessors(*ticket, *to, predecessors);
         }
-        let reply = reply.map(|(reply, _)| reply);
-        match errand {
-            Errand::Join { ticket, to, tries } => self.join_answered(now, ticket, to, tries, reply),
-            Errand::Sync { target, with, again } => match reply {
-                Ok(Reply::State(sync)) => self.synced(now, with, again, sync),
-                Ok(Reply::Refused(JoinRefused::NotMe)) if !again => self.meet_heir(now, target),
+        let response = response.map(|(response, _)| response);
+        match purpose {
+            DialPurpose::Join { ticket, to, tries } => self.on_join_response(now, ticket, to, tries, response),
+            DialPurpose::PushPull { target, address, is_retry } => match response {
+                Ok(Response::State(state)) => self.on_push_pull_response(now, address, is_retry, state),
+                Ok(Response::Refused(JoinRefused::NotMe)) if !is_retry => self.push_pull_by_name(now, target),
                 _ => {}
             },
-            Errand::Fallback { target, number } => self.fallback_answered(now, target, number, reply),
-            Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, id, name, reply),
-            Errand::Link(to) => self.link_answered(now, to, reply),
-            Errand::Check(check) => match reply {
-                Ok(Reply::Pong { from, incarnation }) => self.check_dialled(now, check, from, incarnation),
+            DialPurpose::Fallback { target, number } => self.on_fallback_response(now, target, number, response),
+            DialPurpose::Keys { ticket, id, name } => self.on_key_response(now, ticket, id, name, response),
+            DialPurpose::Link(to) => self.on_link_response(now, to, response),
+            DialPurpose::Check(check) => match response {
+                Ok(Response::Pong { from, incarnation }) => self.on_check_response(now, check, from, incarnation),
                 Err(JoinError::Dial(DialError::Refused)) => {
                     self.checks.entry(check).and_modify(|check| check.is_refused = true);
                 }
@@ -116,24 +117,28 @@ impl Gossip {
     }
 
     /// The reply, and the predecessors of the sender's cluster if that is not this agent's.
-    pub(super) fn read_reply(seal: &Seal, number: u64, bytes: &[u8]) -> Result<(Reply, Vec<Lineage>), JoinError> {
-        match seal.open(Kind::Answer, bytes) {
-            Err(Unopened::Version(theirs)) => {
+    pub(super) fn decode_response(
+        seal: &Seal,
+        number: u64,
+        bytes: &[u8],
+    ) -> Result<(Response, Vec<Lineage>), JoinError> {
+        match seal.open(Kind::Response, bytes) {
+            Err(OpenError::Version(theirs)) => {
                 return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
             }
             Ok(payload) => {
-                if let Some((reply, predecessors)) = wire::read_with_trailer::<Reply, _>(&payload)
-                    && reply.number == number
+                if let Some((response, predecessors)) = wire::read_with_trailer::<Response, _>(&payload)
+                    && response.number == number
                 {
-                    return Ok((reply.content, predecessors.unwrap_or_default()));
+                    return Ok((response.content, predecessors.unwrap_or_default()));
                 }
             }
             Err(_) => {}
         }
         // A member that cannot unseal the request can only refuse it unsealed, and without its number. Nothing else is
         // accepted unsealed.
-        match Seal::open_plain(Kind::Answer, bytes).and_then(wire::read::<Numbered<Reply>>) {
-            Some(Numbered { content: Reply::Refused(refused), .. })
+        match Seal::open_plain(Kind::Response, bytes).and_then(wire::read::<Numbered<Response>>) {
+            Some(Numbered { content: Response::Refused(refused), .. })
                 if matches!(refused, JoinRefused::Key | JoinRefused::NoKey | JoinRefused::NeedsKey) =>
             {
                 Err(JoinError::Refused(refused))
@@ -146,113 +151,115 @@ impl Gossip {
     /// NAT it differs from that of the connection.
     pub fn request(&mut self, now: Instant, body: &[u8]) -> Bytes {
         let opened = if body.len() > self.config.body_size_max {
-            Err(Unopened::Truncated)
+            Err(OpenError::Truncated)
         } else {
             self.seal.open(Kind::Request, body)
         };
         let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
-        let (number, reply) = match opened {
+        let (number, response) = match opened {
             Ok(payload) => match wire::read_with_trailer(&payload) {
-                Some((Numbered { number, content: Ask::Keys { .. } }, _)) if is_unauthenticated => {
-                    (number, Reply::Refused(JoinRefused::NeedsKey))
+                Some((Numbered { number, content: Request::Keys { .. } }, _)) if is_unauthenticated => {
+                    (number, Response::Refused(JoinRefused::NeedsKey))
                 }
-                Some((Numbered { number, content }, origin)) => (number, self.answer(now, content, origin)),
-                None => (0, Reply::Refused(JoinRefused::Unreadable)),
+                Some((Numbered { number, content }, origin)) => (number, self.dispatch_request(now, content, origin)),
+                None => (0, Response::Refused(JoinRefused::Unreadable)),
             },
-            Err(unopened) => {
+            Err(error) => {
                 self.counts.requests_refused += 1;
-                let refused = match unopened {
-                    Unopened::Sealed => JoinRefused::NoKey,
-                    Unopened::Plain => JoinRefused::NeedsKey,
-                    Unopened::Key => JoinRefused::Key,
+                let refused = match error {
+                    OpenError::Sealed => JoinRefused::NoKey,
+                    OpenError::Plain => JoinRefused::NeedsKey,
+                    OpenError::Key => JoinRefused::Key,
                     _ => JoinRefused::Unreadable,
                 };
-                let payload = wire::write(&Numbered { number: 0, content: Reply::Refused(refused) });
-                return Bytes::from(self.seal.close_plain(Kind::Answer, &payload));
+                let payload = wire::write(&Numbered { number: 0, content: Response::Refused(refused) });
+                return Bytes::from(self.seal.wrap_plain(Kind::Response, &payload));
             }
         };
-        if matches!(reply, Reply::Refused(_)) {
+        if matches!(response, Response::Refused(_)) {
             self.counts.requests_refused += 1;
         }
         self.flush(now);
-        let close = if is_unauthenticated { Seal::close } else { Seal::close_sealed };
-        let is_foreign = matches!(reply, Reply::Refused(JoinRefused::Cluster { .. }));
-        let mut payload = wire::write(&Numbered { number, content: reply });
+        let wrap = if is_unauthenticated { Seal::wrap } else { Seal::wrap_encrypted };
+        let is_foreign = matches!(response, Response::Refused(JoinRefused::Cluster { .. }));
+        let mut payload = wire::write(&Numbered { number, content: response });
         if is_foreign {
             payload.extend(wire::write(&self.predecessors()));
         }
-        Bytes::from(close(&mut self.seal, Kind::Answer, &payload))
+        Bytes::from(wrap(&mut self.seal, Kind::Response, &payload))
     }
 
-    fn answer(&mut self, now: Instant, ask: Ask, origin: Option<Origin>) -> Reply {
+    fn dispatch_request(&mut self, now: Instant, request: Request, origin: Option<RequestOrigin>) -> Response {
         if self.phase != Phase::Present {
-            return Reply::Refused(JoinRefused::Leaving);
+            return Response::Refused(JoinRefused::Leaving);
         }
-        match ask {
-            Ask::Join { name, sync } => {
-                let joiner = sync.from.address;
-                let reply = self.answer_join(now, &name, sync, origin);
+        match request {
+            Request::Join { name, state } => {
+                let joiner = state.from.address;
+                let response = self.handle_join(now, &name, state, origin);
                 if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
-                    || !matches!(reply, Reply::Refused(JoinRefused::Cluster { .. }))
+                    || !matches!(response, Response::Refused(JoinRefused::Cluster { .. }))
                 {
-                    self.symptoms.answered_joiner(now, joiner, &name, &reply);
+                    self.symptoms.on_join_request(now, joiner, &name, &response);
                 }
-                reply
+                response
             }
-            Ask::Sync { target, sync } => {
-                if let Some(refused) = self.foreign(&sync) {
-                    return Reply::Refused(refused);
+            Request::PushPull { target, state } => {
+                if let Some(refused) = self.pool_mismatch(&state) {
+                    return Response::Refused(refused);
                 }
-                if target != self.card.id {
-                    return Reply::Refused(JoinRefused::NotMe);
+                if target != self.meta.id {
+                    return Response::Refused(JoinRefused::NotMe);
                 }
-                if !self.accepts_sync(&sync, origin) {
-                    self.send_card(sync.from.address);
-                    return Reply::Refused(JoinRefused::NotMe);
+                if !self.accepts_push_pull(&state, origin) {
+                    self.send_meta(state.from.address);
+                    return Response::Refused(JoinRefused::NotMe);
                 }
                 if self.is_joining() {
-                    return Reply::Wait;
+                    return Response::Wait;
                 }
                 // A single row means that the sender only lacks this agent's metadata.
-                let all = sync.rows.len() > 1;
-                self.merge_request(now, sync);
-                Reply::State(if all { self.state(now) } else { self.own_state(now) })
+                let all = state.rows.len() > 1;
+                self.merge_request(now, state);
+                Response::State(if all { self.state(now) } else { self.own_row_state(now) })
             }
-            Ask::Heir { name, sync } => {
-                if let Some(refused) = self.foreign(&sync) {
-                    return Reply::Refused(refused);
+            Request::PushPullByName { name, state } => {
+                if let Some(refused) = self.pool_mismatch(&state) {
+                    return Response::Refused(refused);
                 }
                 let would_adopt =
                     self.cluster.lineage.is_some() && origin.is_some_and(|origin| origin.lineage.is_none());
-                if folded(&name) != folded(&self.card.name) || would_adopt || !self.accepts_sync(&sync, origin) {
-                    return Reply::Refused(JoinRefused::NotMe);
+                if folded(&name) != folded(&self.meta.name) || would_adopt || !self.accepts_push_pull(&state, origin) {
+                    return Response::Refused(JoinRefused::NotMe);
                 }
-                self.merge_request(now, sync);
-                Reply::State(self.state(now))
+                self.merge_request(now, state);
+                Response::State(self.state(now))
             }
-            Ask::Link(from) if self.links.contains_key(&from) => Reply::State(self.state(now)),
-            Ask::Link(_) => Reply::Refused(JoinRefused::NotMe),
-            Ask::Ping { target, .. } | Ask::Keys { target, .. }
-                if target != self.card.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
+            Request::Link(from) if self.links.contains_key(&from) => Response::State(self.state(now)),
+            Request::Link(_) => Response::Refused(JoinRefused::NotMe),
+            Request::Ping { target, .. } | Request::Keys { target, .. }
+                if target != self.meta.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
             {
-                Reply::Refused(JoinRefused::NotMe)
+                Response::Refused(JoinRefused::NotMe)
             }
-            Ask::Keys { by, order, trial, .. } => Reply::Keys(self.obey(now, by, &order, trial)),
-            Ask::Ping { suspected, .. } => {
+            Request::Keys { by, order, dry_run, .. } => {
+                Response::Keys(self.apply_key_operation(now, by, &order, dry_run))
+            }
+            Request::Ping { suspected, .. } => {
                 self.symptoms.received(now);
                 if let Some((counter, incarnation)) = suspected
                     && counter == self.me().counter
                 {
                     self.suspect(now, self.me(), incarnation);
                 }
-                Reply::Pong { from: self.me(), incarnation: self.incarnation }
+                Response::Pong { from: self.me(), incarnation: self.incarnation }
             }
         }
     }
 
     /// The refusal for a push/pull from another datacenter or with another label.
-    pub(super) fn foreign(&self, sync: &Sync) -> Option<JoinRefused> {
-        let Sync { datacenter, label, .. } = sync;
+    pub(super) fn pool_mismatch(&self, state: &PushPull) -> Option<JoinRefused> {
+        let PushPull { datacenter, label, .. } = state;
         // `ours` and `theirs` are from the point of view of the agent that is refused.
         if *datacenter != self.config.datacenter {
             return Some(JoinRefused::Datacenter { theirs: self.config.datacenter.clone(), ours: datacenter.clone() });
@@ -263,99 +270,99 @@ impl Gossip {
 
     /// Starts a push/pull with a random live member.
     pub(super) fn push_pull(&mut self, now: Instant) {
-        let live: Vec<Identity> = self.table.live().map(|entry| entry.who).collect();
-        self.sync_with_one(now, &live);
+        let live: Vec<Identity> = self.table.live().map(|entry| entry.identity).collect();
+        self.push_pull_with_any(now, &live);
     }
 
     /// Starts a push/pull with a random dead member, which heals a partition on both sides.
     pub(super) fn reconnect(&mut self, now: Instant) {
         let dead = |entry: &&Entry| !entry.is_live() && !entry.has_left() && !entry.pruned;
-        let dead: Vec<Identity> = self.table.entries.values().filter(dead).map(|entry| entry.who).collect();
-        self.sync_with_one(now, &dead);
+        let dead: Vec<Identity> = self.table.entries.values().filter(dead).map(|entry| entry.identity).collect();
+        self.push_pull_with_any(now, &dead);
     }
 
-    fn sync_with_one(&mut self, now: Instant, among: &[Identity]) {
-        let chosen = self.rng.below(among.len() as u64) as usize;
-        if let Some(who) = among.get(chosen) {
-            self.sync(now, who.id, who.address, false);
+    fn push_pull_with_any(&mut self, now: Instant, candidates: &[Identity]) {
+        let chosen = self.rng.below(candidates.len() as u64) as usize;
+        if let Some(identity) = candidates.get(chosen) {
+            self.push_pull_with(now, identity.id, identity.address, false);
         }
     }
 
-    pub(super) fn sync(&mut self, now: Instant, target: Uuid, with: SocketAddr, again: bool) {
-        let ask = Ask::Sync { target, sync: self.state(now) };
-        self.dial(now, with, Errand::Sync { target, with, again }, ask);
+    pub(super) fn push_pull_with(&mut self, now: Instant, target: Uuid, address: SocketAddr, is_retry: bool) {
+        let request = Request::PushPull { target, state: self.state(now) };
+        self.dial(now, address, DialPurpose::PushPull { target, address, is_retry }, request);
     }
 
     /// Starts a push/pull with the agent that now listens at this member's address. If it has the same name, it may be
     /// the same machine with an emptied data directory. It refuses if it has another cluster, or its own `retry_join`.
-    fn meet_heir(&mut self, now: Instant, former: Uuid) {
-        let (Some(entry), Some(card)) = (self.table.get(former), self.table.cards.get(&former)) else { return };
-        let with = entry.who.address;
-        let name = card.name.clone();
-        let ask = Ask::Heir { name, sync: self.state(now) };
-        self.dial(now, with, Errand::Sync { target: former, with, again: true }, ask);
+    fn push_pull_by_name(&mut self, now: Instant, former: Uuid) {
+        let (Some(entry), Some(meta)) = (self.table.get(former), self.table.metas.get(&former)) else { return };
+        let address = entry.identity.address;
+        let name = meta.name.clone();
+        let request = Request::PushPullByName { name, state: self.state(now) };
+        self.dial(now, address, DialPurpose::PushPull { target: former, address, is_retry: true }, request);
     }
 
     /// Requests a member's metadata if gossip has not delivered it.
-    pub(super) fn fetch(&mut self, now: Instant, id: Uuid) {
+    pub(super) fn fetch_meta(&mut self, now: Instant, id: Uuid) {
         let Some(entry) = self.table.get(id).filter(|entry| entry.is_live()) else { return };
-        if self.table.cards.contains_key(&id) {
+        if self.table.metas.contains_key(&id) {
             return;
         }
-        let with = entry.who.address;
+        let address = entry.identity.address;
         // In a small cluster, a full push/pull costs little more.
         let small = self.table.entries.len() <= SLICE;
-        let sync = if small { self.state(now) } else { self.own_state(now) };
-        let ask = Ask::Sync { target: id, sync };
-        self.dial(now, with, Errand::Sync { target: id, with, again: false }, ask);
-        let pause = Duration::from_secs(2);
-        let at = now + pause + self.rng.span(pause);
-        self.timers.set(at, Task::Fetch(id));
+        let state = if small { self.state(now) } else { self.own_row_state(now) };
+        let request = Request::PushPull { target: id, state };
+        self.dial(now, address, DialPurpose::PushPull { target: id, address, is_retry: false }, request);
+        let delay = Duration::from_secs(2);
+        let at = now + delay + self.rng.span(delay);
+        self.timers.set(at, Task::FetchMeta(id));
     }
 
-    fn synced(&mut self, now: Instant, with: SocketAddr, again: bool, sync: Sync) {
-        if self.foreign(&sync).is_some() {
+    fn on_push_pull_response(&mut self, now: Instant, address: SocketAddr, is_retry: bool, state: PushPull) {
+        if self.pool_mismatch(&state).is_some() {
             return;
         }
-        if self.is_foreign(self.lineage_of(&sync)) {
-            if let Some(card) = sync.sender() {
-                self.take_card(now, card, true);
+        if self.is_foreign(self.lineage_of(&state)) {
+            if let Some(meta) = state.sender() {
+                self.handle_meta(now, meta, true);
             }
             return;
         }
         let before = self.me();
-        let target = sync.from.id;
-        self.merge(now, sync, None);
-        if self.me() != before && !again {
+        let target = state.from.id;
+        self.merge(now, state, None);
+        if self.me() != before && !is_retry {
             // The peer took this agent for dead. It should receive the new identity directly.
-            self.sync(now, target, with, true);
+            self.push_pull_with(now, target, address, true);
         }
     }
 
     /// The state of a push/pull with only this agent's own row.
-    pub(super) fn own_state(&self, now: Instant) -> Sync {
-        let mut sync = self.state_of(now, std::iter::empty());
-        sync.events.clear();
-        sync
+    pub(super) fn own_row_state(&self, now: Instant) -> PushPull {
+        let mut state = self.state_of(now, std::iter::empty());
+        state.events.clear();
+        state
     }
 
     /// The full local state for a push/pull, this agent's row first.
-    pub(super) fn state(&self, now: Instant) -> Sync {
-        self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.who)))
+    pub(super) fn state(&self, now: Instant) -> PushPull {
+        self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity)))
     }
 
-    fn state_of<'a>(&self, now: Instant, others: impl Iterator<Item = &'a Entry>) -> Sync {
+    fn state_of<'a>(&self, now: Instant, others: impl Iterator<Item = &'a Entry>) -> PushPull {
         let me = Row {
-            who: self.me(),
+            identity: self.me(),
             incarnation: self.incarnation,
             state: WireState::Alive,
             left: false,
             pruned: false,
             down_ms: 0,
-            card: Some(self.card.clone()),
+            meta: Some(self.meta.clone()),
         };
         let others = others.map(|entry| Row {
-            who: entry.who,
+            identity: entry.identity,
             incarnation: entry.incarnation,
             state: entry.state.into(),
             left: entry.has_left(),
@@ -364,10 +371,10 @@ impl Gossip {
                 State::Down => u64::try_from(now.since(entry.since).as_millis()).unwrap_or(u64::MAX),
                 State::Alive | State::Suspect => 0,
             },
-            card: self.table.cards.get(&entry.who.id).cloned(),
+            meta: self.table.metas.get(&entry.identity.id).cloned(),
         });
         let (event_clock, events) = self.events.state();
-        Sync {
+        PushPull {
             datacenter: self.config.datacenter.clone(),
             label: self.config.label.clone(),
             from: self.me(),
@@ -377,30 +384,36 @@ impl Gossip {
         }
     }
 
-    fn fallback_answered(&mut self, now: Instant, target: Identity, number: u8, reply: Result<Reply, JoinError>) {
-        let waits = self.probing.unanswered(&target) == Some(number);
-        match reply {
-            Ok(Reply::Pong { from, incarnation }) if from == target => {
-                if !waits {
+    fn on_fallback_response(
+        &mut self,
+        now: Instant,
+        target: Identity,
+        number: u8,
+        response: Result<Response, JoinError>,
+    ) {
+        let is_pending = self.probing.unacked(&target) == Some(number);
+        match response {
+            Ok(Response::Pong { from, incarnation }) if from == target => {
+                if !is_pending {
                     return;
                 }
-                self.probing.answered(number);
+                self.probing.on_ack(number);
                 self.symptoms.fell_back(now);
-                self.hear_alive(now, target, incarnation);
+                self.mark_alive(now, target, incarnation);
                 let message = Message::Ack(number);
-                self.hand_over(now, Header { src: target, src_incarnation: incarnation, dst: self.me(), message });
+                self.pass_to_foca(now, Header { src: target, src_incarnation: incarnation, dst: self.me(), message });
             }
             // A later start of the same member.
-            Ok(Reply::Pong { from, incarnation }) if from.id == target.id => self.hear_alive(now, from, incarnation),
+            Ok(Response::Pong { from, incarnation }) if from.id == target.id => self.mark_alive(now, from, incarnation),
             // The host is up, but the member does not listen there: no need to wait for the end of the probe.
-            Ok(Reply::Refused(JoinRefused::NotMe | JoinRefused::Leaving))
+            Ok(Response::Refused(JoinRefused::NotMe | JoinRefused::Leaving))
             | Err(JoinError::Dial(DialError::Refused))
-                if waits =>
+                if is_pending =>
             {
-                self.probing.host_answered(&target);
-                self.found_silent(now, target);
-                if matches!(reply, Ok(Reply::Refused(JoinRefused::NotMe))) {
-                    self.meet_heir(now, target.id);
+                self.probing.on_host_response(&target);
+                self.suspect_unreachable(now, target);
+                if matches!(response, Ok(Response::Refused(JoinRefused::NotMe))) {
+                    self.push_pull_by_name(now, target.id);
                 }
             }
             _ => {}
@@ -408,8 +421,8 @@ impl Gossip {
     }
 
     /// Marks a member as alive after a response from that member itself.
-    pub(super) fn hear_alive(&mut self, now: Instant, who: Identity, incarnation: u16) {
-        self.hear(now, Life::new(who, incarnation, State::Alive), true);
-        self.review(now, who.id);
+    pub(super) fn mark_alive(&mut self, now: Instant, identity: Identity, incarnation: u16) {
+        self.apply_update(now, MemberUpdate::new(identity, incarnation, State::Alive), true);
+        self.update_suspicion(now, identity.id);
     }
 }

@@ -26,7 +26,7 @@ impl foca::Identity for Identity {
 
     fn addr(&self) -> Uuid {
         #[cfg(test)]
-        LOOKS.with(|looks| looks.set(looks.get() + 1));
+        LOOKUPS.with(|looks| looks.set(looks.get() + 1));
         self.id
     }
 
@@ -40,7 +40,7 @@ impl foca::Identity for Identity {
 #[cfg(test)]
 thread_local! {
     /// How often foca has looked at a member, to count the cost of its searches.
-    pub(super) static LOOKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    pub(super) static LOOKUPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 /// Why foca's part of a packet could not be written or read.
@@ -146,7 +146,7 @@ impl From<WireMessage> for Message<Identity> {
     }
 }
 
-fn put(record: &impl Serialize, mut buf: impl BufMut) -> Result<(), CodecError> {
+fn encode_into(record: &impl Serialize, mut buf: impl BufMut) -> Result<(), CodecError> {
     let bytes = postcard::to_allocvec(record).map_err(|_error| CodecError::NoRoom)?;
     if bytes.len() > buf.remaining_mut() {
         return Err(CodecError::NoRoom);
@@ -155,7 +155,7 @@ fn put(record: &impl Serialize, mut buf: impl BufMut) -> Result<(), CodecError> 
     Ok(())
 }
 
-fn take<T: for<'a> Deserialize<'a>>(mut buf: impl Buf) -> Result<T, CodecError> {
+fn decode_from<T: for<'a> Deserialize<'a>>(mut buf: impl Buf) -> Result<T, CodecError> {
     let chunk = buf.chunk();
     let before = chunk.len();
     let (record, rest) = postcard::take_from_bytes(chunk).map_err(|_error| CodecError::Unreadable)?;
@@ -170,38 +170,38 @@ impl foca::Codec<Identity> for Codec {
     fn encode_header(&mut self, header: &Header<Identity>, buf: impl BufMut) -> Result<(), CodecError> {
         let Header { src, src_incarnation, dst, message } = header;
         let message = WireMessage::from(message);
-        put(&WireHeader { src: *src, src_incarnation: *src_incarnation, dst: *dst, message }, buf)
+        encode_into(&WireHeader { src: *src, src_incarnation: *src_incarnation, dst: *dst, message }, buf)
     }
 
     fn decode_header(&mut self, buf: impl Buf) -> Result<Header<Identity>, CodecError> {
-        let WireHeader { src, src_incarnation, dst, message } = take(buf)?;
+        let WireHeader { src, src_incarnation, dst, message } = decode_from(buf)?;
         Ok(Header { src, src_incarnation, dst, message: message.into() })
     }
 
     fn encode_member(&mut self, member: &foca::Member<Identity>, buf: impl BufMut) -> Result<(), CodecError> {
-        put(&WireMember(*member.id(), member.incarnation(), member.state().into()), buf)
+        encode_into(&WireMember(*member.id(), member.incarnation(), member.state().into()), buf)
     }
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<foca::Member<Identity>, CodecError> {
-        let WireMember(identity, incarnation, state) = take(buf)?;
+        let WireMember(identity, incarnation, state) = decode_from(buf)?;
         Ok(foca::Member::new(identity, incarnation, state.into()))
     }
 }
 
 /// A member's state as it is encoded in foca's part of a packet.
-pub(super) fn update(member: &foca::Member<Identity>) -> Vec<u8> {
+pub(super) fn encode_update(member: &foca::Member<Identity>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let written = foca::Codec::encode_member(&mut Codec, member, &mut bytes);
     written.map_or_else(|_no_room| Vec::new(), |()| bytes)
 }
 
 /// foca's part of a packet, decoded.
-pub struct Swim {
+pub struct SwimMessage {
     pub header: Header<Identity>,
     pub updates: Vec<foca::Member<Identity>>,
 }
 
-impl Swim {
+impl SwimMessage {
     /// # Errors
     /// [`CodecError::Unreadable`] for anything that is not exactly one header and its updates.
     pub fn read(mut bytes: &[u8]) -> Result<Self, CodecError> {

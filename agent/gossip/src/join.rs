@@ -3,30 +3,30 @@
 
 mod foreign;
 
-use super::check::Purpose;
+use super::check::CheckPurpose;
 use super::core::{Gossip, Phase};
-use super::exchange::Errand;
+use super::exchange::DialPurpose;
 use super::identity::Identity;
 use super::output::{JoinError, Output};
-use super::table::Life;
+use super::table::MemberUpdate;
 use super::timers::Task;
-use super::wire::{Ask, JoinKind, JoinRefused, Left, Origin, Reply, Sync};
+use super::wire::{JoinKind, JoinRefused, Left, PushPull, Request, RequestOrigin, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 const ADDRESSES_MAX: usize = 64;
-const TICKETS_MAX: usize = 16;
+const JOINS_MAX: usize = 16;
 /// Delay between join requests while the receiver checks for conflicts, and the maximum number of such retries.
-const WAIT: Duration = Duration::from_millis(300);
-const WAITS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+const RETRIES_MAX: u32 = 20;
 /// How long the result of a conflict check is valid.
-const VERDICT: Duration = Duration::from_secs(3);
+const CHECK_RESULT_TTL: Duration = Duration::from_secs(3);
 
 /// A call of [`Gossip::join`] that is in progress.
 #[derive(Debug, Default)]
-pub(super) struct Ticket {
+pub(super) struct PendingJoin {
     kind: JoinKind,
     waiting: usize,
     /// One address is this agent's own.
@@ -38,7 +38,7 @@ pub(super) struct Ticket {
     /// Addresses in a cluster that was restored from a backup of this agent's.
     successors: Vec<SocketAddr>,
     /// Addresses whose refusal for the name has been reported: once per ticket.
-    told: Vec<SocketAddr>,
+    reported_conflicts: Vec<SocketAddr>,
 }
 
 impl Gossip {
@@ -52,7 +52,7 @@ impl Gossip {
     pub fn join_as(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: u64, kind: JoinKind) {
         let refused = if self.phase != Phase::Present {
             Some(JoinError::Leaving)
-        } else if addresses.len() > ADDRESSES_MAX || self.tickets.len() >= TICKETS_MAX || addresses.is_empty() {
+        } else if addresses.len() > ADDRESSES_MAX || self.joins.len() >= JOINS_MAX || addresses.is_empty() {
             Some(JoinError::TooMany)
         } else {
             None
@@ -62,106 +62,108 @@ impl Gossip {
             self.out.push(Output::JoinFailed { ticket, failures });
             return;
         }
-        self.tickets.insert(ticket, Ticket { kind, waiting: addresses.len(), ..Ticket::default() });
+        self.joins.insert(ticket, PendingJoin { kind, waiting: addresses.len(), ..PendingJoin::default() });
         for to in addresses {
-            self.ask_to_join(now, ticket, to, 0);
+            self.send_join(now, ticket, to, 0);
         }
         self.flush(now);
     }
 
     /// This agent has asked to join, but knows no member yet.
     pub(super) fn is_joining(&self) -> bool {
-        !self.tickets.is_empty() && self.table.entries.is_empty()
+        !self.joins.is_empty() && self.table.entries.is_empty()
     }
 
     pub(super) fn kind_of(&self, ticket: u64) -> JoinKind {
-        self.tickets.get(&ticket).map_or(JoinKind::Remembered, |ticket| ticket.kind)
+        self.joins.get(&ticket).map_or(JoinKind::Remembered, |ticket| ticket.kind)
     }
 
-    pub(super) fn ask_to_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
+    pub(super) fn send_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
         // Once in a cluster, send no members: an earlier release would merge them even into another cluster.
-        let sync = if self.cluster.lineage.is_some() { self.own_state(now) } else { self.state(now) };
-        let ask = Ask::Join { name: self.card.name.clone(), sync };
-        if !self.dial(now, to, Errand::Join { ticket, to, tries }, ask) {
+        let state = if self.cluster.lineage.is_some() { self.own_row_state(now) } else { self.state(now) };
+        let request = Request::Join { name: self.meta.name.clone(), state };
+        if !self.dial(now, to, DialPurpose::Join { ticket, to, tries }, request) {
             self.join_done(now, ticket, to, Some(JoinError::TooMany));
         }
     }
 
-    pub(super) fn join_answered(
+    pub(super) fn on_join_response(
         &mut self,
         now: Instant,
         ticket: u64,
         to: SocketAddr,
         tries: u32,
-        reply: Result<Reply, JoinError>,
+        response: Result<Response, JoinError>,
     ) {
-        let error = match reply {
-            Ok(Reply::State(sync)) => match self.join_accepted(now, ticket, to, sync) {
+        let error = match response {
+            Ok(Response::State(state)) => match self.join_accepted(now, ticket, to, state) {
                 Ok(()) => return,
                 Err(refused) => refused.into(),
             },
             // This was the agent's own address.
-            Ok(Reply::Pong { .. }) => {
-                let Some(open) = self.tickets.get_mut(&ticket) else { return };
-                open.found_itself = true;
-                open.reached += usize::from(open.kind == JoinKind::Explicit);
+            Ok(Response::Pong { .. }) => {
+                let Some(join) = self.joins.get_mut(&ticket) else { return };
+                join.found_itself = true;
+                join.reached += usize::from(join.kind == JoinKind::Explicit);
                 return self.count_response(now, ticket);
             }
-            Ok(Reply::Wait) if tries < WAITS => {
-                return self.timers.set(now + WAIT, Task::Join { ticket, to, tries: tries + 1 });
+            Ok(Response::Wait) if tries < RETRIES_MAX => {
+                return self.timers.set(now + RETRY_DELAY, Task::Join { ticket, to, tries: tries + 1 });
             }
-            Ok(Reply::Wait) => JoinError::Waited,
-            Ok(Reply::Refused(JoinRefused::Clone { id, holder, joiner })) => {
+            Ok(Response::Wait) => JoinError::Waited,
+            Ok(Response::Refused(JoinRefused::Clone { id, holder, joiner })) => {
                 self.out.push(Output::Clone { id, holder, joiner });
                 JoinError::Refused(JoinRefused::Clone { id, holder, joiner })
             }
-            Ok(Reply::Refused(reason @ JoinRefused::Name { .. })) if self.kind_of(ticket) != JoinKind::Remembered => {
+            Ok(Response::Refused(reason @ JoinRefused::Name { .. }))
+                if self.kind_of(ticket) != JoinKind::Remembered =>
+            {
                 self.symptoms.join_failed(to, reason.clone().into());
-                let Some(open) = self.tickets.get_mut(&ticket) else { return };
-                if !open.told.contains(&to) {
-                    open.told.push(to);
+                let Some(join) = self.joins.get_mut(&ticket) else { return };
+                if !join.reported_conflicts.contains(&to) {
+                    join.reported_conflicts.push(to);
                     self.out.push(Output::JoinWaits { ticket, to, reason });
                 }
                 return self.timers.set(now + self.config.join_retry, Task::Join { ticket, to, tries: 0 });
             }
-            Ok(Reply::Refused(refused)) => JoinError::Refused(refused),
-            Ok(Reply::Keys(_)) => JoinError::Unreadable,
+            Ok(Response::Refused(refused)) => JoinError::Refused(refused),
+            Ok(Response::Keys(_)) => JoinError::Unreadable,
             Err(error) => error,
         };
         self.join_done(now, ticket, to, Some(error));
     }
 
-    fn join_accepted(&mut self, now: Instant, ticket: u64, to: SocketAddr, sync: Sync) -> Result<(), JoinRefused> {
-        if let Some(refused) = self.foreign(&sync) {
+    fn join_accepted(&mut self, now: Instant, ticket: u64, to: SocketAddr, state: PushPull) -> Result<(), JoinRefused> {
+        if let Some(refused) = self.pool_mismatch(&state) {
             return Err(refused);
         }
-        let servers: Vec<_> = sync.servers().map(|(address, _)| address).collect();
-        if let Some(theirs) = self.lineage_of(&sync).filter(|theirs| self.is_foreign(Some(*theirs))) {
-            if !self.card.has_log() || self.kind_of(ticket) != JoinKind::Explicit {
+        let servers: Vec<_> = state.servers().map(|(address, _)| address).collect();
+        if let Some(theirs) = self.lineage_of(&state).filter(|theirs| self.is_foreign(Some(*theirs))) {
+            if !self.meta.has_log() || self.kind_of(ticket) != JoinKind::Explicit {
                 // The peer has already added this agent. The metadata tells it that this agent is in another cluster.
-                self.send_card(sync.from.address);
+                self.send_meta(state.from.address);
                 return Err(JoinRefused::Cluster { theirs, servers });
             }
-            self.link(now, theirs, &sync);
+            self.link(now, theirs, &state);
             self.join_done(now, ticket, to, None);
             return Ok(());
         }
-        self.tickets.entry(ticket).and_modify(|open| open.found_servers |= !servers.is_empty());
+        self.joins.entry(ticket).and_modify(|join| join.found_servers |= !servers.is_empty());
         self.symptoms.joined();
-        let member = sync.from.id;
+        let member = state.from.id;
         // The join request carried no members. Push them now, since the peer may lack them or have to refute its own
         // failure.
         let is_new = !self.table.get(member).is_some_and(|known| known.is_live());
-        let pushes = self.cluster.lineage.is_some() && !self.table.entries.is_empty() && is_new;
-        self.merge(now, sync, Some((ticket, to)));
-        if pushes {
-            self.sync(now, member, to, false);
+        let must_push = self.cluster.lineage.is_some() && !self.table.entries.is_empty() && is_new;
+        self.merge(now, state, Some((ticket, to)));
+        if must_push {
+            self.push_pull_with(now, member, to, false);
         }
         Ok(())
     }
 
     pub(super) fn join_done(&mut self, now: Instant, number: u64, to: SocketAddr, error: Option<JoinError>) {
-        let Some(ticket) = self.tickets.get_mut(&number) else { return };
+        let Some(ticket) = self.joins.get_mut(&number) else { return };
         match error {
             None => ticket.reached += 1,
             Some(error) => {
@@ -178,16 +180,16 @@ impl Gossip {
 
     /// Counts one address as finished. After the last, reports the result or retries in another cluster.
     fn count_response(&mut self, now: Instant, number: u64) {
-        let Some(mut ticket) = self.tickets.remove(&number) else { return };
+        let Some(mut ticket) = self.joins.remove(&number) else { return };
         ticket.waiting = ticket.waiting.saturating_sub(1);
         if ticket.waiting > 0 {
-            self.tickets.insert(number, ticket);
+            self.joins.insert(number, ticket);
         } else if let Some((to, lineage)) = self.next_cluster(&ticket) {
             self.change_cluster(now, lineage);
-            self.tickets.insert(number, Ticket { kind: JoinKind::Remembered, waiting: 1, ..Ticket::default() });
-            self.ask_to_join(now, number, to, 0);
+            self.joins.insert(number, PendingJoin { kind: JoinKind::Remembered, waiting: 1, ..PendingJoin::default() });
+            self.send_join(now, number, to, 0);
         } else {
-            let Ticket { kind, reached, found_itself, failures, .. } = ticket;
+            let PendingJoin { kind, reached, found_itself, failures, .. } = ticket;
             if kind == JoinKind::Configured {
                 self.cluster.has_tried_join = true;
                 if failures.is_empty() {
@@ -201,85 +203,92 @@ impl Gossip {
         }
     }
 
-    pub(super) fn answer_join(&mut self, now: Instant, name: &NodeName, sync: Sync, origin: Option<Origin>) -> Reply {
-        if let Some(refused) = self.foreign(&sync) {
-            return Reply::Refused(refused);
+    pub(super) fn handle_join(
+        &mut self,
+        now: Instant,
+        name: &NodeName,
+        state: PushPull,
+        origin: Option<RequestOrigin>,
+    ) -> Response {
+        if let Some(refused) = self.pool_mismatch(&state) {
+            return Response::Refused(refused);
         }
-        let joiner = sync.from;
-        if joiner.id == self.card.id {
+        let joiner = state.from;
+        if joiner.id == self.meta.id {
             // The request is this agent's own, perhaps with an earlier counter, or comes from a copy of its data
             // directory.
             let id = joiner.id;
             let holder = self.me().address;
             return if joiner.address == holder && joiner.counter <= self.me().counter {
-                Reply::Pong { from: self.me(), incarnation: self.incarnation }
+                Response::Pong { from: self.me(), incarnation: self.incarnation }
             } else {
-                Reply::Refused(JoinRefused::Clone { id, holder, joiner: joiner.address })
+                Response::Refused(JoinRefused::Clone { id, holder, joiner: joiner.address })
             };
         }
         if !self.is_allowed(joiner.address) {
-            return Reply::Refused(JoinRefused::Network(joiner.address.ip()));
+            return Response::Refused(JoinRefused::Network(joiner.address.ip()));
         }
-        if let Some(reply) = self.answer_foreign(now, name, &sync, origin) {
-            return reply;
+        if let Some(response) = self.handle_foreign_join(now, name, &state, origin) {
+            return response;
         }
         if self.is_excluded(&joiner) {
             // Its metadata may be outdated: a server can adopt a newly bootstrapped cluster later than the others.
-            if let Some(card) = sync.sender() {
-                self.take_card(now, card, true);
+            if let Some(meta) = state.sender() {
+                self.handle_meta(now, meta, true);
             }
         }
         if !self.admits(&joiner) {
-            return Reply::Refused(JoinRefused::Full);
+            return Response::Refused(JoinRefused::Full);
         }
-        if let Some(reply) = self.ask_the_holders(now, name, joiner) {
-            return reply;
+        if let Some(response) = self.check_conflicts(now, name, joiner) {
+            return response;
         }
-        self.merge_request(now, sync);
-        Reply::State(self.state(now))
+        self.merge_request(now, state);
+        Response::State(self.state(now))
     }
 
     /// Checks whether a live member has the joiner's ID or name. Returns `None` if the join may proceed.
-    fn ask_the_holders(&mut self, now: Instant, name: &NodeName, joiner: Identity) -> Option<Reply> {
-        let taken = |holder| Reply::Refused(JoinRefused::Name { name: name.clone(), holder, joiner: joiner.address });
-        if folded(name) == folded(&self.card.name) {
+    fn check_conflicts(&mut self, now: Instant, name: &NodeName, joiner: Identity) -> Option<Response> {
+        let taken =
+            |holder| Response::Refused(JoinRefused::Name { name: name.clone(), holder, joiner: joiner.address });
+        if folded(name) == folded(&self.meta.name) {
             return Some(taken(self.me().address));
         }
-        let same_id = self.table.get(joiner.id).filter(|entry| entry.is_live()).map(|entry| entry.who);
-        let same_name = self.table.named(name).filter(|entry| entry.is_live()).map(|entry| entry.who);
-        let holders: Vec<Identity> = same_name.filter(|who| who.id != joiner.id).chain(same_id).collect();
-        let mut waits = false;
-        let mut silent = Vec::new();
+        let same_id = self.table.get(joiner.id).filter(|entry| entry.is_live()).map(|entry| entry.identity);
+        let same_name = self.table.named(name).filter(|entry| entry.is_live()).map(|entry| entry.identity);
+        let holders: Vec<Identity> = same_name.filter(|identity| identity.id != joiner.id).chain(same_id).collect();
+        let mut is_checking = false;
+        let mut unreachable = Vec::new();
         for holder in holders {
             if holder.address == joiner.address {
                 // Two processes cannot listen at one address, so this holder is gone.
                 if holder.id != joiner.id {
                     let left = Left { id: holder.id, counter: holder.counter, forced: false, prune: true };
-                    self.take_left(now, left);
+                    self.handle_leave(now, left);
                 }
                 continue;
             }
-            match self.verdicts.get(&holder).filter(|(at, _)| now.since(*at) < VERDICT) {
+            match self.conflict_checks.get(&holder).filter(|(at, _)| now.since(*at) < CHECK_RESULT_TTL) {
                 Some((_, true)) if holder.id == joiner.id => {
                     let id = joiner.id;
                     let holder = holder.address;
                     let joiner = joiner.address;
-                    return Some(Reply::Refused(JoinRefused::Clone { id, holder, joiner }));
+                    return Some(Response::Refused(JoinRefused::Clone { id, holder, joiner }));
                 }
                 Some((_, true)) => return Some(taken(holder.address)),
-                Some((_, false)) => silent.push(holder),
+                Some((_, false)) => unreachable.push(holder),
                 None => {
-                    self.start_check(now, holder, Purpose::Holder);
-                    waits = true;
+                    self.start_check(now, holder, CheckPurpose::JoinConflict);
+                    is_checking = true;
                 }
             }
         }
-        if waits {
-            return Some(Reply::Wait);
+        if is_checking {
+            return Some(Response::Wait);
         }
         // The name passes to the joiner, so its unreachable holder is declared dead everywhere, not only suspected.
-        for holder in silent.into_iter().filter(|holder| holder.id != joiner.id) {
-            self.hear(now, Life::down(holder), true);
+        for holder in unreachable.into_iter().filter(|holder| holder.id != joiner.id) {
+            self.apply_update(now, MemberUpdate::down(holder), true);
         }
         None
     }

@@ -58,7 +58,7 @@ impl KeyOrder {
     /// Whether a member with these keys could carry it out.
     #[doc(hidden)]
     pub fn check(&self, keys: &[Key]) -> Result<(), KeyRefused> {
-        Keyring::new(keys).or(Err(KeyRefused::Length))?.obey(self, true)
+        Keyring::new(keys).or(Err(KeyRefused::Length))?.apply(self, true)
     }
 }
 
@@ -148,34 +148,34 @@ impl Keyring {
     }
 
     /// Applies an operation. With `dry_run`, only checks that it could.
-    pub(super) fn obey(&mut self, order: &KeyOrder, trial: bool) -> Result<(), KeyRefused> {
-        let place = |key: &Key| self.0.iter().position(|(known, _)| known == key);
+    pub(super) fn apply(&mut self, order: &KeyOrder, dry_run: bool) -> Result<(), KeyRefused> {
+        let position = |key: &Key| self.0.iter().position(|(known, _)| known == key);
         match order {
             KeyOrder::List if self.is_empty() => Err(KeyRefused::Empty),
             KeyOrder::List => Ok(()),
             _ if self.is_empty() => Err(KeyRefused::Off),
-            KeyOrder::Install(key) => match place(key) {
+            KeyOrder::Install(key) => match position(key) {
                 Some(_) => Ok(()),
                 None if self.0.len() >= KEYS_MAX => Err(KeyRefused::Full),
                 None => {
                     let cipher = Cipher::new(key).or(Err(KeyRefused::Length))?;
-                    if !trial {
+                    if !dry_run {
                         self.0.push((key.clone(), cipher));
                     }
                     Ok(())
                 }
             },
             KeyOrder::Use(key) => {
-                let place = place(key).ok_or(KeyRefused::Unknown)?;
-                if !trial {
-                    self.0[..=place].rotate_right(1);
+                let position = position(key).ok_or(KeyRefused::Unknown)?;
+                if !dry_run {
+                    self.0[..=position].rotate_right(1);
                 }
                 Ok(())
             }
-            KeyOrder::Remove(key) => match place(key) {
+            KeyOrder::Remove(key) => match position(key) {
                 Some(0) => Err(KeyRefused::Primary),
-                Some(place) if !trial => {
-                    self.0.remove(place);
+                Some(position) if !dry_run => {
+                    self.0.remove(position);
                     Ok(())
                 }
                 _ => Ok(()),
@@ -197,9 +197,9 @@ mod tests {
         let mut ring = Keyring::new(&[key(1)]).expect("a good key");
         let mut check = |order: KeyOrder, expected: Result<(), KeyRefused>, left: &[u8]| {
             let before = ring.keys();
-            assert_eq!(ring.obey(&order, true), expected, "{order:?}");
+            assert_eq!(ring.apply(&order, true), expected, "{order:?}");
             assert_eq!(ring.keys(), before, "a trial changes nothing");
-            assert_eq!(ring.obey(&order, false), expected, "{order:?}");
+            assert_eq!(ring.apply(&order, false), expected, "{order:?}");
             assert_eq!(ring.keys(), left.iter().map(|byte| key(*byte)).collect::<Vec<_>>(), "{order:?}");
         };
         check(KeyOrder::Use(key(2)), Err(KeyRefused::Unknown), &[1]);
@@ -212,8 +212,8 @@ mod tests {
         check(KeyOrder::Remove(key(1)), Ok(()), &[3, 2]);
         check(KeyOrder::Install(Key::from(vec![0; 17])), Err(KeyRefused::Length), &[3, 2]);
         let mut none = Keyring::new(&[]).expect("no keys");
-        assert_eq!(none.obey(&KeyOrder::Install(key(1)), false), Err(KeyRefused::Off));
-        assert_eq!(none.obey(&KeyOrder::List, false), Err(KeyRefused::Empty));
+        assert_eq!(none.apply(&KeyOrder::Install(key(1)), false), Err(KeyRefused::Off));
+        assert_eq!(none.apply(&KeyOrder::List, false), Err(KeyRefused::Empty));
         assert_eq!(format!("{:?}", key(1)), "Key(hidden)");
     }
 }

@@ -1,12 +1,12 @@
 //! An explicit join between two clusters. The two agents list each other's members, and share nothing else.
 
 use super::core::Gossip;
-use super::exchange::Errand;
+use super::exchange::DialPurpose;
 use super::lineage::Lineage;
 use super::member::{FOREIGN_TAG, Member, MemberStatus};
 use super::output::{JoinError, Output};
 use super::timers::Task;
-use super::wire::{Ask, Reply, Sync};
+use super::wire::{PushPull, Request, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
 use std::net::SocketAddr;
@@ -30,20 +30,20 @@ impl Gossip {
     #[doc(hidden)]
     pub fn foreign_members(&self) -> Vec<Member> {
         let all = self.links.values().flat_map(|link| &link.members);
-        let mut members: Vec<_> = all.filter(|member| self.table.shown(member.id).is_none()).cloned().collect();
+        let mut members: Vec<_> = all.filter(|member| self.table.reported(member.id).is_none()).cloned().collect();
         members.sort_by_key(|member| member.id);
         members.dedup_by_key(|member| member.id);
         members
     }
 
     /// Creates or updates the link to the sender of a list.
-    pub(super) fn link(&mut self, now: Instant, lineage: Lineage, sync: &Sync) {
-        let members = sync.live().take(self.config.members_max).map(|(address, card)| {
-            let mut tags = Arc::clone(&card.tags);
+    pub(super) fn link(&mut self, now: Instant, lineage: Lineage, state: &PushPull) {
+        let members = state.live().take(self.config.members_max).map(|(address, meta)| {
+            let mut tags = Arc::clone(&meta.tags);
             Arc::make_mut(&mut tags).insert(FOREIGN_TAG.to_owned(), "1".to_owned());
-            Member { id: card.id, name: card.name.clone(), address, status: MemberStatus::Alive, tags }
+            Member { id: meta.id, name: meta.name.clone(), address, status: MemberStatus::Alive, tags }
         });
-        self.links.insert(sync.from.address, Link { lineage, members: members.collect(), updated: now });
+        self.links.insert(state.from.address, Link { lineage, members: members.collect(), updated: now });
         if !self.timers.has(&Task::Links) {
             self.timers.set(now + POLL_INTERVAL, Task::Links);
         }
@@ -68,14 +68,14 @@ impl Gossip {
             self.timers.set(now + POLL_INTERVAL, Task::Links);
         }
         for to in self.links.keys().copied().collect::<Vec<_>>() {
-            self.dial(now, to, Errand::Link(to), Ask::Link(self.me().address));
+            self.dial(now, to, DialPurpose::Link(to), Request::Link(self.me().address));
         }
     }
 
-    pub(super) fn link_answered(&mut self, now: Instant, to: SocketAddr, reply: Result<Reply, JoinError>) {
+    pub(super) fn on_link_response(&mut self, now: Instant, to: SocketAddr, response: Result<Response, JoinError>) {
         let Some(mut link) = self.links.remove(&to) else { return };
-        match reply {
-            Ok(Reply::State(sync)) => return self.link(now, link.lineage, &sync),
+        match response {
+            Ok(Response::State(state)) => return self.link(now, link.lineage, &state),
             Err(JoinError::Dial(_)) if now.since(link.updated) < self.config.reconnect_timeout => {
                 link.members.truncate(1);
                 for member in link.members.iter_mut() {

@@ -1,11 +1,11 @@
 //! Fuzz targets for packets, requests and responses, with and without their envelope: see `lictor_agent::malformed`.
 
 use super::core::Gossip;
-use super::identity::{Identity, Swim};
+use super::identity::{Identity, SwimMessage};
 use super::keyring::Key;
 use super::output::Output;
 use super::seal::{Kind, Seal};
-use super::wire::{self, Ask, Item, Numbered, Reply};
+use super::wire::{self, Item, Numbered, Request, Response};
 use super::{Announcement, GossipConfig, JoinError, NotFired, UserEvent};
 use bytes::Bytes;
 use lictor_base::malformed::{Seeds, Verdict, survives};
@@ -26,33 +26,33 @@ fn keys(length: usize) -> Vec<Key> {
 
 /// Arbitrary bytes as an envelope. A payload that is accepted must survive a round trip.
 pub fn envelope(bytes: &[u8]) -> Verdict {
-    let mut unopened = None;
+    let mut open_error = None;
     let mut accepted = false;
     for length in [0, 16, 24, 32] {
         let mut seal = Seal::new(&keys(length), "dc1", "", [0; 12]).expect("lengths that AES has");
-        for kind in [Kind::Packet, Kind::Request, Kind::Answer] {
+        for kind in [Kind::Packet, Kind::Request, Kind::Response] {
             match seal.open(kind, bytes) {
                 Ok(payload) => {
-                    let closed = seal.close(kind, &payload);
+                    let closed = seal.wrap(kind, &payload);
                     survives(&payload, |_| &closed, |bytes| seal.open(kind, bytes));
                     accepted = true;
                 }
-                Err(why) => unopened = Some(why),
+                Err(why) => open_error = Some(why),
             }
         }
     }
-    if accepted { Ok(()) } else { Err(format!("{unopened:?}")) }
+    if accepted { Ok(()) } else { Err(format!("{open_error:?}")) }
 }
 
 pub fn envelopes() -> Seeds {
     let close = |length, kind| {
-        Seal::new(&keys(length), "dc1", "", [0; 12]).expect("a length that AES has").close(kind, b"payload")
+        Seal::new(&keys(length), "dc1", "", [0; 12]).expect("a length that AES has").wrap(kind, b"payload")
     };
     vec![
         ("plain_packet", close(0, Kind::Packet)),
         ("plain_request", close(0, Kind::Request)),
         ("sealed_packet", close(16, Kind::Packet)),
-        ("sealed_answer", close(32, Kind::Answer)),
+        ("sealed_answer", close(32, Kind::Response)),
     ]
 }
 
@@ -62,17 +62,17 @@ pub fn packet(payload: &[u8]) -> Verdict {
         for item in &items {
             survives(item, wire::write, |bytes| wire::read::<Item>(bytes).ok_or(()));
         }
-        if let Ok(swim) = Swim::read(swim) {
+        if let Ok(swim) = SwimMessage::read(swim) {
             let written = swim.write().expect("what was read can be written");
-            let again = Swim::read(&written).expect("what was written can be read");
+            let again = SwimMessage::read(&written).expect("what was written can be read");
             assert_eq!((again.header, again.updates), (swim.header, swim.updates), "written and read again");
         }
     }
     let mut gossip = pair().0;
-    let sealed = gossip.seal.close(Kind::Packet, payload);
+    let sealed = gossip.seal.wrap(Kind::Packet, payload);
     gossip.packet(NOW, identity(2).address, &sealed);
     let counts = gossip.counts();
-    lives_on(&mut gossip, payload.len());
+    assert_still_runs(&mut gossip, payload.len());
     if counts.packets_refused + counts.packets_malformed == 0 {
         Ok(())
     } else {
@@ -133,31 +133,31 @@ pub fn fire(announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
 
 /// The payload of a TCP request. It must always get a response that can be decoded.
 pub fn request(payload: &[u8]) -> Verdict {
-    if let Some(numbered) = wire::read::<Numbered<Ask>>(payload) {
-        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Ask>>(bytes).ok_or(()));
+    if let Some(numbered) = wire::read::<Numbered<Request>>(payload) {
+        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Request>>(bytes).ok_or(()));
     }
     let mut gossip = pair().0;
-    let sealed = gossip.seal.close(Kind::Request, payload);
+    let sealed = gossip.seal.wrap(Kind::Request, payload);
     let answer = gossip.request(NOW, &sealed);
-    let answer = gossip.seal.open(Kind::Answer, &answer).expect("an answer is sealed as the request was");
-    let answer = wire::read::<Numbered<Reply>>(&answer).expect("an answer reads").content;
-    lives_on(&mut gossip, payload.len());
+    let answer = gossip.seal.open(Kind::Response, &answer).expect("an answer is sealed as the request was");
+    let answer = wire::read::<Numbered<Response>>(&answer).expect("an answer reads").content;
+    assert_still_runs(&mut gossip, payload.len());
     match answer {
-        Reply::Refused(why) => Err(why.to_string()),
-        Reply::State(_) | Reply::Pong { .. } | Reply::Wait | Reply::Keys(_) => Ok(()),
+        Response::Refused(why) => Err(why.to_string()),
+        Response::State(_) | Response::Pong { .. } | Response::Wait | Response::Keys(_) => Ok(()),
     }
 }
 
 pub fn requests() -> Seeds {
     let mut first = pair().0;
-    first.take_event(sample_event());
+    first.handle_event(sample_event());
     let join = dialled(&mut agent(3));
-    let sync = Ask::Sync { target: identity(1).id, sync: first.state(NOW) };
-    let ping = Ask::Ping { target: identity(1).id, suspected: Some((identity(1).counter, 0)) };
-    let heir = Ask::Heir { name: first.card.name.clone(), sync: first.state(NOW) };
+    let state = Request::PushPull { target: identity(1).id, state: first.state(NOW) };
+    let ping = Request::Ping { target: identity(1).id, suspected: Some((identity(1).counter, 0)) };
+    let heir = Request::PushPullByName { name: first.meta.name.clone(), state: first.state(NOW) };
     vec![
         ("join", join.1),
-        ("sync", wire::write(&Numbered { number: 7, content: sync })),
+        ("sync", wire::write(&Numbered { number: 7, content: state })),
         ("ping", wire::write(&Numbered { number: 8, content: ping })),
         ("heir", wire::write(&Numbered { number: 9, content: heir })),
     ]
@@ -165,31 +165,31 @@ pub fn requests() -> Seeds {
 
 /// The payload of a response to a join.
 pub fn answer(payload: &[u8]) -> Verdict {
-    if let Some(numbered) = wire::read::<Numbered<Reply>>(payload) {
-        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Reply>>(bytes).ok_or(()));
+    if let Some(numbered) = wire::read::<Numbered<Response>>(payload) {
+        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Response>>(bytes).ok_or(()));
     }
     let mut gossip = agent(3);
     let (dial, _) = dialled(&mut gossip);
-    let sealed = gossip.seal.close(Kind::Answer, payload);
+    let sealed = gossip.seal.wrap(Kind::Response, payload);
     gossip.answered(NOW, dial, Ok(Bytes::from(sealed)));
     let failure = gossip.outputs().into_iter().find_map(|output| match output {
         Output::JoinFailed { failures, .. } => failures.into_iter().next().map(|(_, error)| error),
         Output::JoinWaits { reason, .. } => Some(JoinError::Refused(reason)),
         _ => None,
     });
-    lives_on(&mut gossip, payload.len());
+    assert_still_runs(&mut gossip, payload.len());
     failure.map_or(Ok(()), |error| Err(error.to_string()))
 }
 
 pub fn answers() -> Seeds {
     let mut first = pair().0;
-    let mut asker = agent(3);
-    let (_, body) = dialled(&mut asker);
-    let number = wire::read::<Numbered<Ask>>(&body).expect("our own request").number;
-    let sealed = first.seal.close(Kind::Request, &body);
+    let mut joiner = agent(3);
+    let (_, body) = dialled(&mut joiner);
+    let number = wire::read::<Numbered<Request>>(&body).expect("our own request").number;
+    let sealed = first.seal.wrap(Kind::Request, &body);
     let state = first.request(NOW, &sealed);
-    let state = first.seal.open(Kind::Answer, &state).expect("our own answer");
-    vec![("state", state), ("wait", wire::write(&Numbered { number, content: Reply::Wait }))]
+    let state = first.seal.open(Kind::Response, &state).expect("our own answer");
+    vec![("state", state), ("wait", wire::write(&Numbered { number, content: Response::Wait }))]
 }
 
 fn sample_event() -> UserEvent {
@@ -235,7 +235,7 @@ fn pair() -> (Gossip, Gossip) {
     let mut first = agent(1);
     let mut second = agent(2);
     let (dial, body) = dialled(&mut second);
-    let body = first.seal.close(Kind::Request, &body);
+    let body = first.seal.wrap(Kind::Request, &body);
     let answer = first.request(NOW, &body);
     second.answered(NOW, dial, Ok(answer));
     assert_eq!((first.members().len(), second.members().len()), (2, 2), "they know each other");
@@ -245,13 +245,13 @@ fn pair() -> (Gossip, Gossip) {
 }
 
 /// The input neither stops the agent nor causes more than a limited number of outputs.
-fn lives_on(gossip: &mut Gossip, input: usize) {
-    let mut said = gossip.outputs().len();
+fn assert_still_runs(gossip: &mut Gossip, input: usize) {
+    let mut output_count = gossip.outputs().len();
     for _ in 0..TIMERS {
         let Some(due) = gossip.deadline() else { break };
         gossip.timer(due);
-        said += gossip.outputs().len();
+        output_count += gossip.outputs().len();
     }
-    assert!(said <= 16 * TIMERS + input, "{said} outputs came of {input} bytes");
+    assert!(output_count <= 16 * TIMERS + input, "{output_count} outputs came of {input} bytes");
     assert!(!gossip.members().is_empty(), "it still knows itself");
 }

@@ -3,9 +3,9 @@
 
 use super::core::Gossip;
 use super::identity::{Identity, WireState};
-use super::table::Life;
+use super::table::MemberUpdate;
 use super::timers::Task;
-use super::wire::{Row, Sync};
+use super::wire::{PushPull, Row};
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(super) const SLICE: usize = 512;
 /// each other yet, as when a cluster forms.
 const NEWCOMER_ROWS_MAX: usize = 32;
 /// Pause between two slices, so that the agent's thread can do other work.
-const SLICE_PAUSE: Duration = Duration::from_millis(1);
+const SLICE_DELAY: Duration = Duration::from_millis(1);
 /// Maximum number of push/pulls that are merged in slices at the same time. Of further ones only the first slice is
 /// merged; the next push/pull brings the rest.
 const MERGES_MAX: usize = 4;
@@ -28,7 +28,7 @@ pub(super) struct Merge {
     /// The sender. Its own row is always rebroadcast.
     from: Identity,
     /// False for a large list: other members know it already, and to gossip all of it would take minutes.
-    pass_on: bool,
+    rebroadcast: bool,
     /// The ticket and address of the join that this state responds to.
     joined: Option<(u64, SocketAddr)>,
 }
@@ -41,121 +41,121 @@ impl Merge {
 
 impl Gossip {
     /// Merges remote state, a long list in slices. The join `joined` completes when all of it is merged.
-    pub(super) fn merge(&mut self, now: Instant, sync: Sync, joined: Option<(u64, SocketAddr)>) {
-        self.adopt(now, self.lineage_of(&sync));
-        let Sync { datacenter: _, label: _, from, mut rows, event_clock, events } = sync;
-        self.take_events(event_clock, events);
-        let is_newcomer = joined.is_some() && self.table.living() == 0;
-        let pass_on = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE };
-        if let Some(at) = rows.iter().position(|row| row.who.id == self.card.id) {
+    pub(super) fn merge(&mut self, now: Instant, state: PushPull, joined: Option<(u64, SocketAddr)>) {
+        self.adopt(now, self.lineage_of(&state));
+        let PushPull { datacenter: _, label: _, from, mut rows, event_clock, events } = state;
+        self.merge_events(event_clock, events);
+        let is_newcomer = joined.is_some() && self.table.live_count() == 0;
+        let rebroadcast = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE };
+        if let Some(at) = rows.iter().position(|row| row.identity.id == self.meta.id) {
             // Handle our own row first: if the sender considers this agent dead, the next message must already refute
             // that.
             let row = rows.swap_remove(at);
-            self.take_row_about_us(now, &row);
+            self.merge_own_row(now, &row);
         }
-        let mut merge = Merge { rows: rows.into_iter(), from, pass_on, joined };
-        self.take_slice(now, &mut merge);
+        let mut merge = Merge { rows: rows.into_iter(), from, rebroadcast, joined };
+        self.merge_slice(now, &mut merge);
         if merge.rows.len() == 0 || self.merges.len() >= MERGES_MAX {
-            return self.merged(now, &merge);
+            return self.finish_merge(now, &merge);
         }
         if self.merges.is_empty() {
-            self.timers.set(now + SLICE_PAUSE, Task::Merge);
+            self.timers.set(now + SLICE_DELAY, Task::Merge);
         }
         self.merges.push_back(merge);
     }
 
     /// Merges the state in a request. Unlike a response, a request does not prove that its sender is reachable.
-    pub(super) fn merge_request(&mut self, now: Instant, mut sync: Sync) {
-        let sender = sync.from;
-        if self.check_return(now, sender) {
-            for card in sync.rows.extract_if(.., |row| row.who.id == sender.id).filter_map(|row| row.card) {
-                self.take_card(now, &card, true);
+    pub(super) fn merge_request(&mut self, now: Instant, mut state: PushPull) {
+        let sender = state.from;
+        if self.check_rejoin(now, sender) {
+            for meta in state.rows.extract_if(.., |row| row.identity.id == sender.id).filter_map(|row| row.meta) {
+                self.handle_meta(now, &meta, true);
             }
         }
-        self.merge(now, sync, None);
+        self.merge(now, state, None);
     }
 
     /// Merges the next slice of the push/pull that has waited longest.
-    pub(super) fn merge_on(&mut self, now: Instant) {
+    pub(super) fn continue_merge(&mut self, now: Instant) {
         let Some(mut merge) = self.merges.pop_front() else { return };
-        self.take_slice(now, &mut merge);
+        self.merge_slice(now, &mut merge);
         if merge.rows.len() == 0 {
-            self.merged(now, &merge);
+            self.finish_merge(now, &merge);
         } else {
             self.merges.push_front(merge);
         }
         if !self.merges.is_empty() {
-            self.timers.set(now + SLICE_PAUSE, Task::Merge);
+            self.timers.set(now + SLICE_DELAY, Task::Merge);
         }
     }
 
-    fn take_slice(&mut self, now: Instant, merge: &mut Merge) {
+    fn merge_slice(&mut self, now: Instant, merge: &mut Merge) {
         for row in merge.rows.by_ref().take(SLICE) {
-            let pass_on = merge.pass_on || row.who == merge.from;
-            self.take_row(now, row, pass_on);
+            let rebroadcast = merge.rebroadcast || row.identity == merge.from;
+            self.merge_row(now, row, rebroadcast);
         }
     }
 
-    fn merged(&mut self, now: Instant, merge: &Merge) {
+    fn finish_merge(&mut self, now: Instant, merge: &Merge) {
         if let Some((ticket, to)) = merge.joined {
             // The command that asked for the join may list the members next.
-            self.list_at = None;
+            self.next_report = None;
             self.join_done(now, ticket, to, None);
         }
     }
 
     /// A member that is dead to the sender and alive here becomes suspect, as in memberlist, so that it can refute.
-    fn take_row(&mut self, now: Instant, row: Row, pass_on: bool) {
-        let id = row.who.id;
-        let known = self.table.get(id).map(|entry| (entry.who, entry.incarnation, entry.is_live()));
+    fn merge_row(&mut self, now: Instant, row: Row, rebroadcast: bool) {
+        let id = row.identity.id;
+        let known = self.table.get(id).map(|entry| (entry.identity, entry.incarnation, entry.is_live()));
         let down = row.state == WireState::Down;
-        if let Some(card) = row.card.as_ref().filter(|card| self.is_foreign(card.lineage())) {
-            if card.has_log() && !down {
+        if let Some(meta) = row.meta.as_ref().filter(|meta| self.is_foreign(meta.lineage())) {
+            if meta.has_log() && !down {
                 self.symptoms.heard_foreign_server(now);
             }
-            return self.take_card(now, card, false);
+            return self.handle_meta(now, meta, false);
         }
-        if !self.admits(&row.who) || (known.is_none() && down && !self.is_worth_keeping(&row)) {
+        if !self.admits(&row.identity) || (known.is_none() && down && !self.is_worth_keeping(&row)) {
             return;
         }
-        if let Some(card) = row.card.as_ref().filter(|card| card.id == id) {
-            self.take_card(now, card, pass_on);
+        if let Some(meta) = row.meta.as_ref().filter(|meta| meta.id == id) {
+            self.handle_meta(now, meta, rebroadcast);
         }
         if down {
             // What `record_down` stores may be new even if the state is not.
-            self.touched.insert(id);
+            self.dirty.insert(id);
         }
-        let life = Life::new(row.who, row.incarnation, row.state.into());
+        let update = MemberUpdate::new(row.identity, row.incarnation, row.state.into());
         match known {
             _ if !down => {
-                self.hear(now, life, pass_on);
-                self.review(now, id);
+                self.apply_update(now, update, rebroadcast);
+                self.update_suspicion(now, id);
             }
             // A later identity of this member is already known.
-            Some((who, ..)) if foca::Identity::win_addr_conflict(&who, &row.who) => {}
-            Some((who, incarnation, true)) if who == row.who && !row.left => {
-                self.suspect(now, who, incarnation.max(row.incarnation));
-                self.review(now, id);
+            Some((identity, ..)) if foca::Identity::win_addr_conflict(&identity, &row.identity) => {}
+            Some((identity, incarnation, true)) if identity == row.identity && !row.left => {
+                self.suspect(now, identity, incarnation.max(row.incarnation));
+                self.update_suspicion(now, id);
             }
             _ => {
                 let was_live = known.is_none_or(|(_, _, live)| live);
-                self.hear(now, life, false);
-                self.mark(now, &row, was_live);
+                self.apply_update(now, update, false);
+                self.record_down(now, &row, was_live);
             }
         }
     }
 
     /// Members that have been down for too long are not added again.
     fn is_worth_keeping(&self, row: &Row) -> bool {
-        let term = if row.left { self.config.left_retention() } else { self.config.reconnect_timeout };
-        Duration::from_millis(row.down_ms) < term && !self.is_full()
+        let retention = if row.left { self.config.left_retention() } else { self.config.reconnect_timeout };
+        Duration::from_millis(row.down_ms) < retention && !self.is_full()
     }
 
     /// Stores what SWIM does not record: since when the member is down, and whether it left.
-    fn mark(&mut self, now: Instant, row: &Row, was_live: bool) {
-        let Some(entry) = self.table.entries.get_mut(&row.who.id) else { return };
+    fn record_down(&mut self, now: Instant, row: &Row, was_live: bool) {
+        let Some(entry) = self.table.entries.get_mut(&row.identity.id) else { return };
         if row.left {
-            entry.left = entry.left.max(Some(row.who.counter));
+            entry.left = entry.left.max(Some(row.identity.counter));
         }
         entry.pruned |= row.pruned;
         if was_live {
@@ -163,10 +163,10 @@ impl Gossip {
         }
     }
 
-    fn take_row_about_us(&mut self, now: Instant, row: &Row) {
-        if row.who != self.me() {
-            return self.rival(now, row.who);
+    fn merge_own_row(&mut self, now: Instant, row: &Row) {
+        if row.identity != self.me() {
+            return self.handle_own_id(now, row.identity);
         }
-        self.hear(now, Life::new(row.who, row.incarnation, row.state.into()), true);
+        self.apply_update(now, MemberUpdate::new(row.identity, row.incarnation, row.state.into()), true);
     }
 }

@@ -7,35 +7,35 @@ use uuid::Uuid;
 
 const ITEMS_MAX: usize = 2048;
 /// Number of consecutive items that do not fit, after which a packet counts as full.
-const MISFITS_MAX: usize = 8;
+const SKIPPED_MAX: usize = 8;
 
 /// A newer item under the same key replaces the older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Left(Uuid),
     Suspect {
-        who: Uuid,
+        identity: Uuid,
         from: Uuid,
     },
-    Card(Uuid),
+    NodeMeta(Uuid),
     Event(Uuid),
     /// In foca's part of the packet.
-    Life(Uuid),
+    MemberUpdate(Uuid),
 }
 
-struct Waiting {
+struct Broadcast {
     bytes: Vec<u8>,
-    left: u32,
+    transmits_left: u32,
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
-    items: BTreeMap<Key, Waiting>,
+pub(super) struct BroadcastQueue {
+    items: BTreeMap<Key, Broadcast>,
     /// The least sent first.
     order: BTreeSet<(Reverse<u32>, Key)>,
 }
 
-impl Queue {
+impl BroadcastQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -46,29 +46,29 @@ impl Queue {
     }
 
     pub(super) fn remove(&mut self, key: Key) {
-        if let Some(Waiting { left, .. }) = self.items.remove(&key) {
-            self.order.remove(&(Reverse(left), key));
+        if let Some(Broadcast { transmits_left, .. }) = self.items.remove(&key) {
+            self.order.remove(&(Reverse(transmits_left), key));
         }
     }
 
     /// Queues the bytes that `write` returns. A full queue evicts the item with the fewest transmissions left, unless
     /// that is the new one.
-    pub(super) fn push(&mut self, key: Key, times: u32, write: impl FnOnce() -> Vec<u8>) {
+    pub(super) fn push(&mut self, key: Key, transmits: u32, write: impl FnOnce() -> Vec<u8>) {
         self.remove(key);
         if self.items.len() >= ITEMS_MAX
-            && let Some(&(Reverse(left), worn)) = self.order.last()
+            && let Some(&(Reverse(transmits_left), most_sent)) = self.order.last()
         {
-            if left >= times {
+            if transmits_left >= transmits {
                 return;
             }
-            self.remove(worn);
+            self.remove(most_sent);
         }
-        self.items.insert(key, Waiting { bytes: write(), left: times });
-        self.order.insert((Reverse(times), key));
+        self.items.insert(key, Broadcast { bytes: write(), transmits_left: transmits });
+        self.order.insert((Reverse(transmits), key));
     }
 
     pub(super) fn drop_suspicions(&mut self, about: Uuid) {
-        let suspicion = |from| Key::Suspect { who: about, from };
+        let suspicion = |from| Key::Suspect { identity: about, from };
         let about = suspicion(Uuid::nil())..=suspicion(Uuid::max());
         let keys: Vec<Key> = self.items.range(about).map(|(key, _)| *key).collect();
         for key in keys {
@@ -79,26 +79,26 @@ impl Queue {
     /// Offers items to `take`, the least sent first. Each item that it accepts counts as transmitted once.
     pub(super) fn fill(&mut self, mut take: impl FnMut(&[u8]) -> bool) {
         let mut sent = Vec::new();
-        let mut misfits = 0;
+        let mut skipped = 0;
         for (_, key) in &self.order {
-            if self.items.get(key).is_some_and(|waiting| take(&waiting.bytes)) {
+            if self.items.get(key).is_some_and(|broadcast| take(&broadcast.bytes)) {
                 sent.push(*key);
-                misfits = 0;
+                skipped = 0;
             } else {
-                misfits += 1;
-                if misfits == MISFITS_MAX {
+                skipped += 1;
+                if skipped == SKIPPED_MAX {
                     break;
                 }
             }
         }
         for key in sent {
-            let Some(waiting) = self.items.get_mut(&key) else { continue };
-            self.order.remove(&(Reverse(waiting.left), key));
-            waiting.left -= 1;
-            if waiting.left == 0 {
+            let Some(broadcast) = self.items.get_mut(&key) else { continue };
+            self.order.remove(&(Reverse(broadcast.transmits_left), key));
+            broadcast.transmits_left -= 1;
+            if broadcast.transmits_left == 0 {
                 self.items.remove(&key);
             } else {
-                self.order.insert((Reverse(waiting.left), key));
+                self.order.insert((Reverse(broadcast.transmits_left), key));
             }
         }
     }
@@ -108,12 +108,12 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn card(number: u128) -> Key {
-        Key::Card(Uuid::from_u128(number))
+    fn meta(number: u128) -> Key {
+        Key::NodeMeta(Uuid::from_u128(number))
     }
 
     /// The first bytes of the items that one packet takes.
-    fn packet(queue: &mut Queue, mut room: usize) -> Vec<u8> {
+    fn packet(queue: &mut BroadcastQueue, mut room: usize) -> Vec<u8> {
         let mut taken = Vec::new();
         queue.fill(|item| {
             let fits = item.len() <= room;
@@ -128,9 +128,9 @@ mod tests {
 
     #[test]
     fn items_ride_a_limited_number_of_times_the_least_sent_first() {
-        let mut queue = Queue::default();
-        queue.push(card(1), 3, || vec![1; 40]);
-        queue.push(card(2), 2, || vec![2; 40]);
+        let mut queue = BroadcastQueue::default();
+        queue.push(meta(1), 3, || vec![1; 40]);
+        queue.push(meta(2), 2, || vec![2; 40]);
         let mut sent = Vec::new();
         while !queue.is_empty() {
             sent.extend(packet(&mut queue, 50));
@@ -140,9 +140,9 @@ mod tests {
 
     #[test]
     fn a_full_queue_gives_up_what_was_sent_most() {
-        let mut queue = Queue::default();
+        let mut queue = BroadcastQueue::default();
         for number in 0..3000 {
-            queue.push(card(number), 4, || vec![0; 8]);
+            queue.push(meta(number), 4, || vec![0; 8]);
         }
         assert_eq!((queue.items.len(), queue.order.len()), (ITEMS_MAX, ITEMS_MAX));
         queue.push(Key::Left(Uuid::nil()), 8, || vec![9; 8]);
@@ -151,10 +151,10 @@ mod tests {
 
     #[test]
     fn suspicions_about_one_member_are_dropped_together() {
-        let mut queue = Queue::default();
+        let mut queue = BroadcastQueue::default();
         let id = Uuid::from_u128;
-        for (who, from) in [(1, 5), (1, 6), (2, 5)] {
-            queue.push(Key::Suspect { who: id(who), from: id(from) }, 4, || vec![who as u8]);
+        for (identity, from) in [(1, 5), (1, 6), (2, 5)] {
+            queue.push(Key::Suspect { identity: id(identity), from: id(from) }, 4, || vec![identity as u8]);
         }
         queue.drop_suspicions(id(1));
         assert_eq!(packet(&mut queue, 8), [2]);

@@ -2,10 +2,10 @@
 //! if all can is it applied. So no member is left without a key that others encrypt with.
 
 use super::core::Gossip;
-use super::exchange::Errand;
+use super::exchange::DialPurpose;
 use super::keyring::{Key, KeyOrder, KeyRefused};
 use super::output::{JoinError, Output};
-use super::wire::{Ask, Reply};
+use super::wire::{Request, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::NodeName;
 use std::net::SocketAddr;
@@ -16,9 +16,9 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub const FEDERATED_TAG: &str = "federated";
 /// Maximum number of members that are asked at the same time.
-const ASKED_MAX: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 /// How long a member that has agreed to a change waits for it, and refuses changes by others.
-const PROMISED: Duration = Duration::from_secs(10);
+const RESERVATION_TTL: Duration = Duration::from_secs(10);
 
 /// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,73 +45,76 @@ pub enum NoKeys {
 pub(super) struct Rekeying {
     order: KeyOrder,
     /// Whether this is the first phase, in which members only check the operation.
-    trial: bool,
+    dry_run: bool,
     since: Instant,
     /// Members that are still to be asked.
     waiting: Vec<(Uuid, NodeName, SocketAddr)>,
-    asked: usize,
+    in_flight: usize,
     told: Vec<KeysTold>,
 }
 
 impl Gossip {
     /// Runs a keyring operation on all live members. [`Output::Keys`] reports the result.
     pub fn rekey(&mut self, now: Instant, ticket: u64, order: KeyOrder) {
-        let trial = order != KeyOrder::List;
-        let under_way = |other: &Rekeying| other.order != KeyOrder::List;
-        if trial && (self.rekeying.values().any(under_way) || self.is_promised(now, self.card.id)) {
-            return self.refuse_to_rekey(ticket, KeyRefused::Busy);
+        let dry_run = order != KeyOrder::List;
+        let is_change = |other: &Rekeying| other.order != KeyOrder::List;
+        if dry_run && (self.rekeying.values().any(is_change) || self.is_reserved(now, self.meta.id)) {
+            return self.refuse_rekey(ticket, KeyRefused::Busy);
         }
-        self.begin_to_rekey(now, ticket, order, trial);
+        self.start_rekey_phase(now, ticket, order, dry_run);
         self.flush(now);
     }
 
     /// This agent's own response, as the first in the list.
-    fn own_word(&self, keys: Result<Vec<Key>, KeyRefused>) -> Vec<KeysTold> {
-        vec![KeysTold { id: self.card.id, name: self.card.name.clone(), keys: keys.map_err(NoKeys::from) }]
+    fn own_response(&self, keys: Result<Vec<Key>, KeyRefused>) -> Vec<KeysTold> {
+        vec![KeysTold { id: self.meta.id, name: self.meta.name.clone(), keys: keys.map_err(NoKeys::from) }]
     }
 
-    fn refuse_to_rekey(&mut self, ticket: u64, why: KeyRefused) {
-        let told = self.own_word(Err(why));
+    fn refuse_rekey(&mut self, ticket: u64, why: KeyRefused) {
+        let told = self.own_response(Err(why));
         self.out.push(Output::Keys { ticket, listed: false, told });
     }
 
-    fn begin_to_rekey(&mut self, now: Instant, ticket: u64, order: KeyOrder, trial: bool) {
-        let own = self.obey(now, self.card.id, &order, trial);
-        let told = self.own_word(own);
-        let living = self.table.live().map(|entry| entry.who);
-        let named = living.map(|who| {
-            let name =
-                self.table.cards.get(&who.id).map_or_else(|| who.id.to_string().into(), |card| card.name.clone());
-            (who.id, name, who.address)
+    fn start_rekey_phase(&mut self, now: Instant, ticket: u64, order: KeyOrder, dry_run: bool) {
+        let own = self.apply_key_operation(now, self.meta.id, &order, dry_run);
+        let told = self.own_response(own);
+        let living = self.table.live().map(|entry| entry.identity);
+        let named = living.map(|identity| {
+            let name = self
+                .table
+                .metas
+                .get(&identity.id)
+                .map_or_else(|| identity.id.to_string().into(), |meta| meta.name.clone());
+            (identity.id, name, identity.address)
         });
         let waiting = named.collect();
-        self.rekeying.insert(ticket, Rekeying { order, trial, since: now, waiting, asked: 0, told });
-        self.rekey_on(now, ticket);
+        self.rekeying.insert(ticket, Rekeying { order, dry_run, since: now, waiting, in_flight: 0, told });
+        self.continue_rekey(now, ticket);
     }
 
     /// Sends further requests. When all members have responded, starts the second phase or reports the result.
-    fn rekey_on(&mut self, now: Instant, ticket: u64) {
+    fn continue_rekey(&mut self, now: Instant, ticket: u64) {
         let Some(mut rekeying) = self.rekeying.remove(&ticket) else { return };
-        while rekeying.asked < ASKED_MAX
+        while rekeying.in_flight < IN_FLIGHT_MAX
             && let Some((id, name, address)) = rekeying.waiting.pop()
         {
-            let by = self.card.id;
+            let by = self.meta.id;
             let order = rekeying.order.clone();
-            let ask = Ask::Keys { target: id, by, order, trial: rekeying.trial };
-            if self.dial(now, address, Errand::Keys { ticket, id, name: name.clone() }, ask) {
-                rekeying.asked += 1;
+            let request = Request::Keys { target: id, by, order, dry_run: rekeying.dry_run };
+            if self.dial(now, address, DialPurpose::Keys { ticket, id, name: name.clone() }, request) {
+                rekeying.in_flight += 1;
             } else {
                 rekeying.told.push(KeysTold { id, name, keys: Err(NoKeys::Silent(JoinError::TooMany)) });
             }
         }
-        if rekeying.asked > 0 {
+        if rekeying.in_flight > 0 {
             self.rekeying.insert(ticket, rekeying);
-        } else if rekeying.trial && rekeying.told.iter().all(|told| told.keys.is_ok()) {
-            if now.since(rekeying.since) < PROMISED / 2 {
-                return self.begin_to_rekey(now, ticket, rekeying.order, false);
+        } else if rekeying.dry_run && rekeying.told.iter().all(|told| told.keys.is_ok()) {
+            if now.since(rekeying.since) < RESERVATION_TTL / 2 {
+                return self.start_rekey_phase(now, ticket, rekeying.order, false);
             }
             // The first reservations could expire before the second phase reaches their members.
-            self.refuse_to_rekey(ticket, KeyRefused::Late);
+            self.refuse_rekey(ticket, KeyRefused::Late);
         } else {
             let listed = rekeying.order == KeyOrder::List;
             self.out.push(Output::Keys { ticket, listed, told: rekeying.told });
@@ -119,60 +122,60 @@ impl Gossip {
     }
 
     /// Records a member's response, or its failure to respond.
-    pub(super) fn keys_told(
+    pub(super) fn on_key_response(
         &mut self,
         now: Instant,
         ticket: u64,
         id: Uuid,
         name: NodeName,
-        reply: Result<Reply, JoinError>,
+        response: Result<Response, JoinError>,
     ) {
         let Some(rekeying) = self.rekeying.get_mut(&ticket) else { return };
-        rekeying.asked -= 1;
-        let keys = match reply {
-            Ok(Reply::Keys(keys)) => keys.map_err(NoKeys::from),
-            Ok(Reply::Refused(refused)) => Err(NoKeys::Silent(refused.into())),
+        rekeying.in_flight -= 1;
+        let keys = match response {
+            Ok(Response::Keys(keys)) => keys.map_err(NoKeys::from),
+            Ok(Response::Refused(refused)) => Err(NoKeys::Silent(refused.into())),
             Ok(_) => Err(NoKeys::Silent(JoinError::Unreadable)),
             Err(JoinError::Unreadable) => Err(NoKeys::Old),
             Err(error) => Err(NoKeys::Silent(error)),
         };
         rekeying.told.push(KeysTold { id, name, keys });
-        self.rekey_on(now, ticket);
+        self.continue_rekey(now, ticket);
     }
 
     /// Whether the keyring is reserved for a change by a member other than `by`.
-    fn is_promised(&self, now: Instant, by: Uuid) -> bool {
-        self.promised.is_some_and(|(to, until)| to != by && now < until)
+    fn is_reserved(&self, now: Instant, by: Uuid) -> bool {
+        self.key_reservation.is_some_and(|(to, until)| to != by && now < until)
     }
 
     /// Applies an operation that the member `by` requested to the local keyring, and returns the keys.
-    pub(super) fn obey(
+    pub(super) fn apply_key_operation(
         &mut self,
         now: Instant,
         by: Uuid,
         order: &KeyOrder,
-        trial: bool,
+        dry_run: bool,
     ) -> Result<Vec<Key>, KeyRefused> {
         let changes = *order != KeyOrder::List;
-        if changes && self.is_promised(now, by) {
+        if changes && self.is_reserved(now, by) {
             return Err(KeyRefused::Busy);
         }
-        let is_federated = |card: &super::wire::Card| card.tags.contains_key(FEDERATED_TAG);
+        let is_federated = |meta: &super::wire::NodeMeta| meta.tags.contains_key(FEDERATED_TAG);
         if changes
-            && trial
-            && by != self.card.id
-            && is_federated(&self.card)
-            && !self.table.cards.get(&by).is_some_and(is_federated)
+            && dry_run
+            && by != self.meta.id
+            && is_federated(&self.meta)
+            && !self.table.metas.get(&by).is_some_and(is_federated)
         {
             return Err(KeyRefused::Federated);
         }
-        let ring = self.seal.keyring();
-        ring.obey(order, trial)?;
-        let keys = ring.keys();
+        let keyring = self.seal.keyring();
+        keyring.apply(order, dry_run)?;
+        let keys = keyring.keys();
         if changes {
-            self.promised = trial.then(|| (by, now + PROMISED));
+            self.key_reservation = dry_run.then(|| (by, now + RESERVATION_TTL));
         }
-        if changes && !trial {
+        if changes && !dry_run {
             self.out.push(Output::Rekeyed(keys.clone()));
         }
         Ok(keys)

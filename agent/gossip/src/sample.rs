@@ -5,71 +5,71 @@
 
 use super::core::Gossip;
 use super::identity::Identity;
-use super::table::{Entry, Life, Step};
+use super::table::{Entry, MemberUpdate, Transition};
 use foca::Timer;
 use lictor_base::time::Instant;
 use uuid::Uuid;
 
 impl Gossip {
     pub(super) fn is_probed(&self, id: Uuid) -> bool {
-        self.probed.iter().any(|who| who.id == id)
+        self.probed.iter().any(|identity| identity.id == id)
     }
 
     /// Reports a change of a member's state to foca.
-    pub(super) fn tell_foca(&mut self, now: Instant, life: Life, step: Step) {
-        let place = self.probed.iter().position(|who| who.id == life.id().id);
-        match (step, place) {
-            (Step::Fell, Some(place)) => {
-                let gone = self.probed.swap_remove(place);
-                self.dismiss(now, gone);
-                self.replace(now);
+    pub(super) fn update_sample(&mut self, now: Instant, update: MemberUpdate, step: Transition) {
+        let position = self.probed.iter().position(|identity| identity.id == update.id().id);
+        match (step, position) {
+            (Transition::WentDown, Some(position)) => {
+                let evicted = self.probed.swap_remove(position);
+                self.remove_from_foca(now, evicted);
+                self.refill_sample(now);
             }
-            (_, Some(place)) => {
-                self.probed[place] = *life.id();
-                self.introduce(now, life);
+            (_, Some(position)) => {
+                self.probed[position] = *update.id();
+                self.apply_to_foca(now, update);
             }
-            (Step::Rose, None) => self.consider(now, life),
-            (Step::Fell | Step::Changed, None) => {}
+            (Transition::CameUp, None) => self.offer_to_sample(now, update),
+            (Transition::WentDown | Transition::Changed, None) => {}
         }
     }
 
     /// Reservoir sampling: every live member is equally likely to be in the sample.
-    fn consider(&mut self, now: Instant, life: Life) {
+    fn offer_to_sample(&mut self, now: Instant, update: MemberUpdate) {
         if self.probed.len() >= self.config.probed_max {
-            let place = self.rng.below(self.table.living() as u64) as usize;
-            if place >= self.probed.len() {
+            let position = self.rng.below(self.table.live_count() as u64) as usize;
+            if position >= self.probed.len() {
                 return;
             }
-            let gone = self.probed.swap_remove(place);
-            self.dismiss(now, gone);
+            let evicted = self.probed.swap_remove(position);
+            self.remove_from_foca(now, evicted);
         }
-        self.probed.push(*life.id());
-        self.introduce(now, life);
+        self.probed.push(*update.id());
+        self.apply_to_foca(now, update);
     }
 
     /// Refills the sample with a random live member after one has died.
-    fn replace(&mut self, now: Instant) {
-        if self.table.living() <= self.probed.len() {
+    fn refill_sample(&mut self, now: Instant) {
+        if self.table.live_count() <= self.probed.len() {
             return;
         }
-        let from = self.rng.below(self.table.living() as u64) as usize;
+        let from = self.rng.below(self.table.live_count() as u64) as usize;
         let in_turn = self.table.live().skip(from).chain(self.table.live().take(from));
-        let found = in_turn.map(Entry::life).find(|life| !self.is_probed(life.id().id));
-        if let Some(life) = found {
-            self.probed.push(*life.id());
-            self.introduce(now, life);
+        let found = in_turn.map(Entry::update).find(|update| !self.is_probed(update.id().id));
+        if let Some(update) = found {
+            self.probed.push(*update.id());
+            self.apply_to_foca(now, update);
         }
     }
 
-    fn introduce(&mut self, now: Instant, life: Life) {
-        self.drive(now, |swim, caught| swim.apply_many(std::iter::once(life), false, caught));
+    fn apply_to_foca(&mut self, now: Instant, update: MemberUpdate) {
+        self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::once(update), false, effects));
     }
 
     /// Makes foca forget a member. It must be declared down first: foca forgets no others.
-    pub(super) fn dismiss(&mut self, now: Instant, who: Identity) {
-        self.drive(now, |swim, caught| {
-            swim.apply_many(std::iter::once(Life::down(who)), false, &mut *caught)?;
-            swim.handle_timer(Timer::RemoveDown(who), caught)
+    pub(super) fn remove_from_foca(&mut self, now: Instant, identity: Identity) {
+        self.drive_foca(now, |swim, effects| {
+            swim.apply_many(std::iter::once(MemberUpdate::down(identity)), false, &mut *effects)?;
+            swim.handle_timer(Timer::RemoveDown(identity), effects)
         });
     }
 }

@@ -13,12 +13,12 @@ const SEALED: u8 = 0x80;
 pub(super) enum Kind {
     Packet = 0,
     Request = 1,
-    Answer = 2,
+    Response = 2,
 }
 
 /// Why an envelope was not opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unopened {
+pub(super) enum OpenError {
     Truncated,
     Version(u8),
     Kind,
@@ -44,7 +44,7 @@ pub(super) struct Seal {
     keyring: Keyring,
     cluster: [u8; 4],
     seed: [u8; NONCE],
-    sealed: u128,
+    nonces_used: u128,
 }
 
 impl Seal {
@@ -59,7 +59,7 @@ impl Seal {
             keyring: Keyring::new(keys)?,
             cluster: crc32c::crc32c(&text).to_be_bytes(),
             seed,
-            sealed: 0,
+            nonces_used: 0,
         })
     }
 
@@ -77,8 +77,8 @@ impl Seal {
     fn nonce(&mut self) -> [u8; NONCE] {
         let mut wide = [0; 16];
         wide[4..].copy_from_slice(&self.seed);
-        let next = u128::from_be_bytes(wide).wrapping_add(self.sealed);
-        self.sealed = self.sealed.wrapping_add(1);
+        let next = u128::from_be_bytes(wide).wrapping_add(self.nonces_used);
+        self.nonces_used = self.nonces_used.wrapping_add(1);
         let mut nonce = [0; NONCE];
         nonce.copy_from_slice(&next.to_be_bytes()[4..]);
         nonce
@@ -94,45 +94,45 @@ impl Seal {
     }
 
     /// Wraps a payload in an envelope, encrypted unless outgoing plain text is configured.
-    pub(super) fn close(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
-        if self.plaintext.outgoing { self.close_plain(kind, payload) } else { self.close_sealed(kind, payload) }
+    pub(super) fn wrap(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+        if self.plaintext.outgoing { self.wrap_plain(kind, payload) } else { self.wrap_encrypted(kind, payload) }
     }
 
     /// Seals whenever there is a key.
-    pub(super) fn close_sealed(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+    pub(super) fn wrap_encrypted(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         let nonce = self.nonce();
         let header = self.header(kind, true);
         let sealed = self.keyring.seal(nonce, Payload { msg: payload, aad: &header });
         match sealed {
-            None => self.close_plain(kind, payload),
+            None => self.wrap_plain(kind, payload),
             Some(sealed) => [header.as_slice(), &nonce, &sealed].concat(),
         }
     }
 
     /// Never seals, even with a key: for refusals that an agent without the key must be able to read.
-    pub(super) fn close_plain(&self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+    pub(super) fn wrap_plain(&self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         [self.header(kind, false).as_slice(), payload].concat()
     }
 
-    pub(super) fn open(&self, kind: Kind, bytes: &[u8]) -> Result<Vec<u8>, Unopened> {
-        let (header, rest) = bytes.split_at_checked(HEADER).ok_or(Unopened::Truncated)?;
+    pub(super) fn open(&self, kind: Kind, bytes: &[u8]) -> Result<Vec<u8>, OpenError> {
+        let (header, rest) = bytes.split_at_checked(HEADER).ok_or(OpenError::Truncated)?;
         if header[0] != VERSION {
-            return Err(Unopened::Version(header[0]));
+            return Err(OpenError::Version(header[0]));
         }
         if header[1] & !SEALED != kind as u8 {
-            return Err(Unopened::Kind);
+            return Err(OpenError::Kind);
         }
         if header != self.header(kind, header[1] & SEALED != 0) {
-            return Err(Unopened::Cluster);
+            return Err(OpenError::Cluster);
         }
         match (self.keyring.is_empty(), header[1] & SEALED != 0) {
             (true, false) => Ok(rest.to_vec()),
-            (true, true) => Err(Unopened::Sealed),
+            (true, true) => Err(OpenError::Sealed),
             (false, false) if self.plaintext.incoming => Ok(rest.to_vec()),
-            (false, false) => Err(Unopened::Plain),
+            (false, false) => Err(OpenError::Plain),
             (false, true) => {
-                let (nonce, sealed) = rest.split_first_chunk::<NONCE>().ok_or(Unopened::Truncated)?;
-                self.keyring.open(*nonce, sealed, header).ok_or(Unopened::Key)
+                let (nonce, sealed) = rest.split_first_chunk::<NONCE>().ok_or(OpenError::Truncated)?;
+                self.keyring.open(*nonce, sealed, header).ok_or(OpenError::Key)
             }
         }
     }
@@ -162,24 +162,24 @@ mod tests {
     fn what_is_closed_opens_only_for_the_same_cluster_kind_and_key() {
         for key in [None, Some(16), Some(24), Some(32)] {
             let mut ours = seal(key, "dc1");
-            let bytes = ours.close(Kind::Packet, b"ave");
+            let bytes = ours.wrap(Kind::Packet, b"ave");
             assert_eq!(bytes.len(), 3 + ours.overhead());
             assert_eq!(seal(key, "dc1").open(Kind::Packet, &bytes).as_deref(), Ok(b"ave".as_slice()));
-            assert_eq!(seal(key, "dc2").open(Kind::Packet, &bytes), Err(Unopened::Cluster));
-            assert_eq!(ours.open(Kind::Request, &bytes), Err(Unopened::Kind));
+            assert_eq!(seal(key, "dc2").open(Kind::Packet, &bytes), Err(OpenError::Cluster));
+            assert_eq!(ours.open(Kind::Request, &bytes), Err(OpenError::Kind));
             for cut in 0..HEADER {
-                assert_eq!(ours.open(Kind::Packet, &bytes[..cut]), Err(Unopened::Truncated));
+                assert_eq!(ours.open(Kind::Packet, &bytes[..cut]), Err(OpenError::Truncated));
             }
             if key.is_some() {
-                assert_eq!(seal(None, "dc1").open(Kind::Packet, &bytes), Err(Unopened::Sealed));
+                assert_eq!(seal(None, "dc1").open(Kind::Packet, &bytes), Err(OpenError::Sealed));
                 let mut bent = bytes.clone();
                 bent[HEADER + NONCE] ^= 1;
-                assert_eq!(ours.open(Kind::Packet, &bent), Err(Unopened::Key));
-                assert_ne!(ours.close(Kind::Packet, b"ave"), bytes, "a nonce is used once");
+                assert_eq!(ours.open(Kind::Packet, &bent), Err(OpenError::Key));
+                assert_ne!(ours.wrap(Kind::Packet, b"ave"), bytes, "a nonce is used once");
             }
         }
-        let bytes = seal(Some(16), "dc1").close(Kind::Packet, b"ave");
-        assert_eq!(seal(Some(32), "dc1").open(Kind::Packet, &bytes), Err(Unopened::Key));
+        let bytes = seal(Some(16), "dc1").wrap(Kind::Packet, b"ave");
+        assert_eq!(seal(Some(32), "dc1").open(Kind::Packet, &bytes), Err(OpenError::Key));
         assert_eq!(Seal::new(&[vec![0; 17].into()], "dc1", "", [0; 12]).err(), Some(BadKey(17)));
     }
 }

@@ -14,34 +14,34 @@ const MAX_FACTOR: f64 = 6.0;
 
 #[derive(Clone, Debug)]
 pub(super) struct Suspicion {
-    pub(super) who: Identity,
+    pub(super) identity: Identity,
     pub(super) incarnation: u16,
     since: Instant,
-    doubters: BTreeSet<Uuid>,
-    needed: usize,
+    accusers: BTreeSet<Uuid>,
+    confirmations_needed: usize,
     min: Duration,
 }
 
 impl Suspicion {
     /// `members` includes this agent and the suspect. In a cluster with too few members to confirm the suspicion, the
     /// minimum applies at once.
-    pub(super) fn new(who: Identity, incarnation: u16, now: Instant, members: usize, min: Duration) -> Self {
-        let needed = if members.saturating_sub(2) < CONFIRMATIONS { 0 } else { CONFIRMATIONS };
+    pub(super) fn new(identity: Identity, incarnation: u16, now: Instant, members: usize, min: Duration) -> Self {
+        let confirmations_needed = if members.saturating_sub(2) < CONFIRMATIONS { 0 } else { CONFIRMATIONS };
         let min = min.mul_f64((members.max(1) as f64).log10().max(1.0));
-        Self { who, incarnation, since: now, doubters: BTreeSet::new(), needed, min }
+        Self { identity, incarnation, since: now, accusers: BTreeSet::new(), confirmations_needed, min }
     }
 
     /// Records an accuser. Returns `true` if it is new and still shortens the timeout, so that it is worth a broadcast.
-    pub(super) fn doubt(&mut self, from: Uuid) -> bool {
-        self.doubters.len() <= CONFIRMATIONS && self.doubters.insert(from)
+    pub(super) fn confirm(&mut self, from: Uuid) -> bool {
+        self.accusers.len() <= CONFIRMATIONS && self.accusers.insert(from)
     }
 
-    pub(super) fn has_doubter_besides(&self, id: Uuid) -> bool {
-        self.doubters.iter().any(|doubter| *doubter != id)
+    pub(super) fn has_accuser_besides(&self, id: Uuid) -> bool {
+        self.accusers.iter().any(|accuser| *accuser != id)
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
-        self.doubters.len() > self.needed
+        self.accusers.len() > self.confirmations_needed
     }
 
     /// When it would end in a small cluster, if that is sooner. The rest of the time is for a refutation to spread.
@@ -50,11 +50,11 @@ impl Suspicion {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        if self.needed == 0 {
+        if self.confirmations_needed == 0 {
             return self.since + self.min;
         }
-        let confirmed = self.doubters.len().saturating_sub(1).min(self.needed);
-        let share = (confirmed as f64 + 1.0).ln() / (self.needed as f64 + 1.0).ln();
+        let confirmed = self.accusers.len().saturating_sub(1).min(self.confirmations_needed);
+        let share = (confirmed as f64 + 1.0).ln() / (self.confirmations_needed as f64 + 1.0).ln();
         self.since + self.min.mul_f64((MAX_FACTOR - (MAX_FACTOR - 1.0) * share).max(1.0))
     }
 }
@@ -65,12 +65,12 @@ mod tests {
 
     #[test]
     fn confirmations_shorten_a_suspicion_from_six_times_to_once_the_least() {
-        let who = Identity { id: Uuid::nil(), counter: 1, address: ([127, 0, 0, 1], 1).into() };
-        let seconds = |members: usize, doubters: u128| {
-            let mut suspicion = Suspicion::new(who, 0, Instant(0), members, Duration::from_secs(3));
-            for n in 0..doubters {
-                assert!(suspicion.doubt(Uuid::from_u128(n)));
-                assert!(!suspicion.doubt(Uuid::from_u128(n)), "a doubter counts once");
+        let identity = Identity { id: Uuid::nil(), counter: 1, address: ([127, 0, 0, 1], 1).into() };
+        let seconds = |members: usize, accusers: u128| {
+            let mut suspicion = Suspicion::new(identity, 0, Instant(0), members, Duration::from_secs(3));
+            for n in 0..accusers {
+                assert!(suspicion.confirm(Uuid::from_u128(n)));
+                assert!(!suspicion.confirm(Uuid::from_u128(n)), "a doubter counts once");
             }
             suspicion.deadline().since(Instant(0)).as_secs_f64()
         };

@@ -4,18 +4,18 @@
 //! prober and cannot shorten it. The state of all members is in the [`table`](super::table), because foca searches its
 //! list linearly.
 
-use super::check::{CHECK_TIME, Purpose};
+use super::check::{CHECK_TIME, CheckPurpose};
 use super::config::GossipConfig;
-use super::core::{Gossip, Phase, Swimmer};
-use super::exchange::Errand;
-use super::identity::{self, Identity, Swim};
+use super::core::{FocaInstance, Gossip, Phase};
+use super::exchange::DialPurpose;
+use super::identity::{self, Identity, SwimMessage};
 use super::output::Output;
 use super::queue::Key;
 use super::seal::Kind;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
-use super::table::{Life, Step};
+use super::table::{MemberUpdate, Transition};
 use super::timers::Task;
-use super::wire::{self, Ask, Card, Digest, Doubt, Item};
+use super::wire::{self, Digest, Item, NodeMeta, Request, SuspectMessage};
 use bytes::Bytes;
 use foca::{Header, Message, Notification, Runtime, State, Timer};
 use lictor_base::time::Instant;
@@ -46,14 +46,14 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
 
 /// Collects the effects that foca asks for while it runs.
 #[derive(Default)]
-pub(super) struct Caught {
+pub(super) struct FocaEffects {
     sent: Vec<(Identity, Vec<u8>)>,
     timers: Vec<(Timer<Identity>, Duration)>,
     active: bool,
     renewed: bool,
 }
 
-impl Runtime<Identity> for Caught {
+impl Runtime<Identity> for FocaEffects {
     fn notify(&mut self, notification: Notification<'_, Identity>) {
         match notification {
             Notification::Active => self.active = true,
@@ -73,79 +73,79 @@ impl Runtime<Identity> for Caught {
 
 impl Gossip {
     /// Runs foca and carries out its effects. Returns `false` if foca returned an error.
-    pub(super) fn drive<F>(&mut self, now: Instant, run: F) -> bool
+    pub(super) fn drive_foca<F>(&mut self, now: Instant, run: F) -> bool
     where
-        F: FnOnce(&mut Swimmer, &mut Caught) -> Result<(), foca::Error>,
+        F: FnOnce(&mut FocaInstance, &mut FocaEffects) -> Result<(), foca::Error>,
     {
-        let mut caught = Caught::default();
-        let fine = run(&mut self.swim, &mut caught).is_ok();
-        for (to, bytes) in caught.sent {
+        let mut effects = FocaEffects::default();
+        let is_ok = run(&mut self.swim, &mut effects).is_ok();
+        for (to, bytes) in effects.sent {
             self.send_swim(now, &to, &bytes);
         }
-        for (timer, after) in caught.timers {
+        for (timer, after) in effects.timers {
             let after = match timer {
                 // Handled here instead: see the module documentation.
                 Timer::ChangeSuspectToDown { member_id, incarnation, .. } => {
                     self.suspect(now, member_id, incarnation);
-                    self.doubt(now, member_id, incarnation, self.card.id);
+                    self.confirm_suspicion(now, member_id, incarnation, self.meta.id);
                     continue;
                 }
                 // A random first delay keeps members that start together from probing in lockstep.
-                Timer::ProbeRandomMember(_) if caught.active => self.rng.span(after),
-                Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => self.probing.stretch(after),
+                Timer::ProbeRandomMember(_) if effects.active => self.rng.span(after),
+                Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => self.probing.scale_timeout(after),
                 _ => after,
             };
-            self.timers.set(now + after, Task::Swim(timer));
+            self.timers.set(now + after, Task::Foca(timer));
         }
-        if caught.renewed {
-            self.renewed(now);
+        if effects.renewed {
+            self.on_new_identity(now);
         }
-        fine
+        is_ok
     }
 
     /// Handles a new identity: this agent was declared dead and has rejoined with a higher counter.
-    fn renewed(&mut self, now: Instant) {
-        self.card.counter = self.me().counter;
+    fn on_new_identity(&mut self, now: Instant) {
+        self.meta.counter = self.me().counter;
         self.incarnation = 0;
-        self.publish(&self.card.clone());
+        self.broadcast_meta(&self.meta.clone());
         // foca would wait for an update before it probes again. An empty batch restarts it at once.
-        self.drive(now, |swim, caught| swim.apply_many(std::iter::empty(), true, caught));
+        self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::empty(), true, effects));
         // This agent was partitioned, so members that it alone declared dead are probably alive. Notify them, so that
         // they refute.
-        let unconfirmed = self.table.entries.values().filter(|entry| entry.unconfirmed).map(|entry| entry.who);
-        for who in unconfirmed.collect::<Vec<_>>() {
-            self.tell_down(now, who);
+        let unconfirmed = self.table.entries.values().filter(|entry| entry.unconfirmed).map(|entry| entry.identity);
+        for identity in unconfirmed.collect::<Vec<_>>() {
+            self.notify_down(now, identity);
         }
     }
 
     /// Raises this agent's counter above `counter`, which another member has recorded for it.
-    pub(super) fn outbid(&mut self, now: Instant, counter: u64) {
+    pub(super) fn raise_counter(&mut self, now: Instant, counter: u64) {
         let Some(counter) = counter.checked_add(1) else { return };
         let next = Identity { counter, ..self.me() };
-        if counter > self.me().counter && self.drive(now, |swim, caught| swim.change_identity(next, caught)) {
-            self.renewed(now);
+        if counter > self.me().counter && self.drive_foca(now, |swim, effects| swim.change_identity(next, effects)) {
+            self.on_new_identity(now);
         }
     }
 
     /// Sends a message of foca, with as many pending updates and broadcasts piggybacked as fit.
     fn send_swim(&mut self, now: Instant, to: &Identity, swim: &[u8]) {
-        let Ok(Swim { header, .. }) = Swim::read(swim) else { return };
+        let Ok(SwimMessage { header, .. }) = SwimMessage::read(swim) else { return };
         if header.src_incarnation > self.incarnation {
             // foca has refuted a suspicion, which Lifeguard counts against local health.
-            self.probing.worse();
+            self.probing.degrade_local_health();
         }
         self.incarnation = header.src_incarnation;
         if let Message::Ping(number) = header.message {
-            self.probing.started(now, *to, number);
+            self.probing.start(now, *to, number);
         }
-        let acks = matches!(header.message, Message::Ack(_));
-        let has_news = !matches!(header.message, Message::Announce | Message::Broadcast | Message::TurnUndead);
-        let Ok(mut swim) = (Swim { header, updates: Vec::new() }).write() else { return };
-        if has_news {
-            self.add_news(&mut swim);
+        let is_ack = matches!(header.message, Message::Ack(_));
+        let carries_updates = !matches!(header.message, Message::Announce | Message::Broadcast | Message::TurnUndead);
+        let Ok(mut swim) = (SwimMessage { header, updates: Vec::new() }).write() else { return };
+        if carries_updates {
+            self.append_updates(&mut swim);
         }
         let Ok(length) = u16::try_from(swim.len()) else { return };
-        let room = self.packet_room();
+        let room = self.payload_size_max();
         let mut payload = [length.to_be_bytes().as_slice(), &swim].concat();
         if let Some(lineage) = self.cluster.lineage {
             wire::append(&mut payload, &wire::write(&Item::Cluster(lineage)), room);
@@ -153,26 +153,27 @@ impl Gossip {
         if let Some(suspicion) = self.suspicions.get(&to.id) {
             // Lifeguard's buddy system: every message to a suspect tells it of the suspicion, so that it can refute at
             // once.
-            let doubt = Doubt { who: suspicion.who, incarnation: suspicion.incarnation, from: self.card.id };
-            wire::append(&mut payload, &wire::write(&Item::Suspect(doubt)), room);
+            let message =
+                SuspectMessage { identity: suspicion.identity, incarnation: suspicion.incarnation, from: self.meta.id };
+            wire::append(&mut payload, &wire::write(&Item::Suspect(message)), room);
         }
-        if let Some(coordinate) = self.coordinate().filter(|_| acks) {
+        if let Some(coordinate) = self.coordinate().filter(|_| is_ack) {
             wire::append(&mut payload, &wire::write(&Item::Coordinate(coordinate)), room);
         }
-        if acks && let Some(digest) = self.digest(now) {
+        if is_ack && let Some(digest) = self.digest(now) {
             wire::append(&mut payload, &wire::write(&Item::Digest(digest)), room);
         }
-        self.queue.fill(|item| wire::append(&mut payload, item, room));
-        self.post(to.address, &payload);
+        self.broadcasts.fill(|item| wire::append(&mut payload, item, room));
+        self.send_packet(to.address, &payload);
     }
 
     /// Piggybacks pending updates in foca's format. foca's own would lack the members outside its sample.
-    fn add_news(&mut self, swim: &mut Vec<u8>) {
+    fn append_updates(&mut self, swim: &mut Vec<u8>) {
         let room = self.swim_config.max_packet_size.get();
         let at = swim.len();
         swim.extend([0, 0]);
         let mut count = 0_u16;
-        self.news.fill(|update| {
+        self.updates.fill(|update| {
             let fits = swim.len() + update.len() <= room;
             if fits {
                 swim.extend_from_slice(update);
@@ -186,13 +187,13 @@ impl Gossip {
     /// Sends one item in a packet of its own.
     pub(super) fn send_item(&mut self, to: SocketAddr, item: &[u8]) {
         let mut payload = vec![0, 0];
-        if wire::append(&mut payload, item, self.packet_room()) {
-            self.post(to, &payload);
+        if wire::append(&mut payload, item, self.payload_size_max()) {
+            self.send_packet(to, &payload);
         }
     }
 
-    fn post(&mut self, to: SocketAddr, payload: &[u8]) {
-        let bytes = Bytes::from(self.seal.close(Kind::Packet, payload));
+    fn send_packet(&mut self, to: SocketAddr, payload: &[u8]) {
+        let bytes = Bytes::from(self.seal.wrap(Kind::Packet, payload));
         self.out.push(Output::Packet { to, bytes });
     }
 
@@ -206,14 +207,15 @@ impl Gossip {
             self.counts.packets_refused += 1;
             return;
         };
-        let is_known = |id, age| self.table.cards.get(&id).is_some_and(|card: &Card| card.age() >= age);
+        let is_known =
+            |id, revision| self.table.metas.get(&id).is_some_and(|meta: &NodeMeta| meta.revision() >= revision);
         let Some((swim, items)) = wire::split(&payload, is_known) else {
             self.counts.packets_malformed += 1;
             return;
         };
         let swim = if swim.is_empty() {
             None
-        } else if let Ok(swim) = Swim::read(swim) {
+        } else if let Ok(swim) = SwimMessage::read(swim) {
             Some(swim)
         } else {
             self.counts.packets_malformed += 1;
@@ -221,147 +223,149 @@ impl Gossip {
         };
         let lineage =
             items.iter().find_map(|item| if let Item::Cluster(lineage) = item { Some(*lineage) } else { None });
-        if let Some(Swim { header, .. }) = &swim
-            && (header.dst.id != self.card.id || !self.accepts_packet(now, header.src, lineage))
+        if let Some(SwimMessage { header, .. }) = &swim
+            && (header.dst.id != self.meta.id || !self.accepts_packet(now, header.src, lineage))
         {
             self.counts.packets_refused += u64::from(self.is_foreign(lineage));
             return;
         }
         // Leaves first, so that a Down in the same packet is not taken for a failure.
-        let (farewells, items): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item, Item::Left(_)));
-        for item in farewells {
-            self.take_item(now, from, item);
+        let (leaves, items): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item, Item::Left(_)));
+        for item in leaves {
+            self.handle_item(now, from, item);
         }
         if let Some(swim) = swim {
-            let place =
-                items.iter().find_map(|item| if let Item::Coordinate(place) = item { Some(*place) } else { None });
+            let coordinate = items
+                .iter()
+                .find_map(|item| if let Item::Coordinate(coordinate) = item { Some(*coordinate) } else { None });
             let digest =
                 items.iter().find_map(|item| if let Item::Digest(digest) = item { Some(*digest) } else { None });
-            self.take_swim(now, swim, place, digest);
+            self.handle_swim(now, swim, coordinate, digest);
         }
         for item in items {
-            self.take_item(now, from, item);
+            self.handle_item(now, from, item);
         }
         self.flush(now);
     }
 
-    fn take_swim(&mut self, now: Instant, swim: Swim, place: Option<Coordinate>, digest: Option<Digest>) {
+    fn handle_swim(&mut self, now: Instant, swim: SwimMessage, coordinate: Option<Coordinate>, digest: Option<Digest>) {
         let me = self.me();
         let src = swim.header.src;
         if src.id == me.id {
-            return self.rival(now, src);
+            return self.handle_own_id(now, src);
         }
-        let meant = swim.header.dst == me || (swim.header.message == Message::Announce && swim.header.dst.id == me.id);
-        if !meant || !self.admits(&src) {
+        let is_for_us =
+            swim.header.dst == me || (swim.header.message == Message::Announce && swim.header.dst.id == me.id);
+        if !is_for_us || !self.admits(&src) {
             return;
         }
-        if self.check_return(now, src) {
+        if self.check_rejoin(now, src) {
             if swim.header.message == Message::TurnUndead {
-                self.hear(now, Life::down(me), true);
+                self.apply_update(now, MemberUpdate::down(me), true);
             }
             return;
         }
-        if self.table.get(src.id).is_some_and(|known| known.who == src && !known.is_live()) {
+        if self.table.get(src.id).is_some_and(|known| known.identity == src && !known.is_live()) {
             // Never answer such a notice with another: two members that consider each other dead would loop.
             if swim.header.message != Message::TurnUndead {
-                self.tell_down(now, src);
+                self.notify_down(now, src);
             }
             return;
         }
-        self.probing.heard(&src);
+        self.probing.on_message(&src);
         self.symptoms.received(now);
-        if let (Message::Ack(number), Some(place)) = (&swim.header.message, place)
+        if let (Message::Ack(number), Some(coordinate)) = (&swim.header.message, coordinate)
             && self.config.coordinates
             && let Some(round_trip) = self.probing.round_trip(now, &src, *number)
         {
-            self.vivaldi.observe(src.id, &place, round_trip);
+            self.vivaldi.observe(src.id, &coordinate, round_trip);
             if let Some(coordinates) = &mut self.coordinates {
-                coordinates.insert(src.id, place);
+                coordinates.insert(src.id, coordinate);
             }
         }
-        if matches!(swim.header.message, Message::Ack(number) if self.probing.unanswered(&src) == Some(number)) {
+        if matches!(swim.header.message, Message::Ack(number) if self.probing.unacked(&src) == Some(number)) {
             self.compare_lists(now, src, digest);
         }
         if let Message::ForwardedAck { origin, .. } = swim.header.message {
-            self.check_relayed(origin);
+            self.on_indirect_ack(origin);
         }
         if let Message::Ack(number) | Message::ForwardedAck { probe_number: number, .. } = swim.header.message {
-            self.probing.answered(number);
+            self.probing.on_ack(number);
             self.symptoms.acknowledged();
         }
-        self.hear(now, Life::new(src, swim.header.src_incarnation, State::Alive), true);
+        self.apply_update(now, MemberUpdate::new(src, swim.header.src_incarnation, State::Alive), true);
         // Updates from an earlier start of a member are ignored: they are outdated.
-        let is_current = self.table.get(src.id).is_some_and(|known| known.who == src);
+        let is_current = self.table.get(src.id).is_some_and(|known| known.identity == src);
         if is_current {
             for update in swim.updates {
-                let who = *update.id();
-                if who.id == me.id && who != self.me() {
-                    self.rival(now, who);
+                let identity = *update.id();
+                if identity.id == me.id && identity != self.me() {
+                    self.handle_own_id(now, identity);
                 } else {
-                    self.hear(now, update, true);
-                    self.review(now, who.id);
+                    self.apply_update(now, update, true);
+                    self.update_suspicion(now, identity.id);
                 }
             }
         }
-        self.review(now, src.id);
-        if (is_current || swim.header.message == Message::TurnUndead) && !self.hand_over(now, swim.header) {
+        self.update_suspicion(now, src.id);
+        if (is_current || swim.header.message == Message::TurnUndead) && !self.pass_to_foca(now, swim.header) {
             self.counts.packets_malformed += 1;
         }
     }
 
     /// Passes a message to foca. Returns `false` if foca rejected it.
-    pub(super) fn hand_over(&mut self, now: Instant, header: Header<Identity>) -> bool {
+    pub(super) fn pass_to_foca(&mut self, now: Instant, header: Header<Identity>) -> bool {
         let from = header.src;
-        let Ok(bytes) = (Swim { header, updates: Vec::new() }).write() else { return false };
-        let fine = self.drive(now, |swim, caught| swim.handle_data(&bytes, caught));
+        let Ok(bytes) = (SwimMessage { header, updates: Vec::new() }).write() else { return false };
+        let is_ok = self.drive_foca(now, |swim, effects| swim.handle_data(&bytes, effects));
         if !self.is_probed(from.id) {
             // foca adds every sender of a message to its list.
-            self.dismiss(now, from);
+            self.remove_from_foca(now, from);
         }
-        fine
+        is_ok
     }
 
     /// Applies an update of a member's state: stores it, passes it to foca, and queues it if `rebroadcast` is set. An
     /// outdated update is ignored.
-    pub(super) fn hear(&mut self, now: Instant, news: Life, pass_on: bool) {
-        let id = news.id().id;
-        if id == self.card.id {
+    pub(super) fn apply_update(&mut self, now: Instant, update: MemberUpdate, rebroadcast: bool) {
+        let id = update.id().id;
+        if id == self.meta.id {
             // Only foca can refute a suspicion, or rejoin with a new identity.
-            if *news.id() == self.me() {
-                self.drive(now, |swim, caught| swim.apply_many(std::iter::once(news), true, caught));
+            if *update.id() == self.me() {
+                self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::once(update), true, effects));
             }
             return;
         }
-        if !self.admits(news.id()) {
+        if !self.admits(update.id()) {
             return;
         }
         if self.is_full() && self.table.get(id).is_none() {
-            if news.state() == State::Down {
+            if update.state() == State::Down {
                 return;
             }
             // Evict several at once, since finding them takes a pass over all members.
-            self.forget(now, self.table.longest_down(1 + self.config.members_max / 256));
+            self.remove_members(now, self.table.longest_down(1 + self.config.members_max / 256));
         }
-        let Some(step) = self.table.hear(now, &news) else { return };
-        self.touched.insert(id);
-        if pass_on {
-            let times = self.transmissions();
-            self.news.push(Key::Life(id), times, || identity::update(&news));
+        let Some(step) = self.table.apply_update(now, &update) else { return };
+        self.dirty.insert(id);
+        if rebroadcast {
+            let transmits = self.retransmit_limit();
+            self.updates.push(Key::MemberUpdate(id), transmits, || identity::encode_update(&update));
         } else {
-            self.news.remove(Key::Life(id));
+            self.updates.remove(Key::MemberUpdate(id));
         }
-        if step == Step::Fell {
+        if step == Transition::WentDown {
             self.suspicions.remove(&id);
-            self.queue.drop_suspicions(id);
+            self.broadcasts.drop_suspicions(id);
         }
-        self.tell_foca(now, news, step);
+        self.update_sample(now, update, step);
     }
 
     /// Whether a member may be added: its network is allowed, it is in no other cluster, and the table has room.
-    pub(super) fn admits(&self, who: &Identity) -> bool {
-        self.is_allowed(who.address)
-            && !self.is_excluded(who)
-            && (self.table.living() < self.config.members_max || self.table.get(who.id).is_some())
+    pub(super) fn admits(&self, identity: &Identity) -> bool {
+        self.is_allowed(identity.address)
+            && !self.is_excluded(identity)
+            && (self.table.live_count() < self.config.members_max || self.table.get(identity.id).is_some())
     }
 
     pub(super) fn is_allowed(&self, address: SocketAddr) -> bool {
@@ -375,140 +379,143 @@ impl Gossip {
 
     /// Notifies a member that it was declared dead, so that it rejoins with a higher counter. Members that left are not
     /// notified.
-    pub(super) fn tell_down(&mut self, now: Instant, who: Identity) {
-        if self.table.get(who.id).is_some_and(|entry| entry.who == who && entry.has_left()) {
+    pub(super) fn notify_down(&mut self, now: Instant, identity: Identity) {
+        if self.table.get(identity.id).is_some_and(|entry| entry.identity == identity && entry.has_left()) {
             return;
         }
-        self.send_message(now, who, Message::TurnUndead);
+        self.send_message(now, identity, Message::TurnUndead);
     }
 
     pub(super) fn send_message(&mut self, now: Instant, to: Identity, message: Message<Identity>) {
         let header = Header { src: self.me(), src_incarnation: self.incarnation, dst: to, message };
-        if let Ok(bytes) = (Swim { header, updates: Vec::new() }).write() {
+        if let Ok(bytes) = (SwimMessage { header, updates: Vec::new() }).write() {
             self.send_swim(now, &to, &bytes);
         }
     }
 
-    fn take_item(&mut self, now: Instant, from: SocketAddr, item: Item) {
+    fn handle_item(&mut self, now: Instant, from: SocketAddr, item: Item) {
         match item {
-            Item::Left(left) if left.id != self.card.id => self.take_left(now, left),
+            Item::Left(left) if left.id != self.meta.id => self.handle_leave(now, left),
             Item::Left(_) => {}
-            Item::Card(card) => self.take_card(now, &card, true),
-            Item::Suspect(doubt) => self.take_doubt(now, &doubt),
-            Item::Ping { nonce, target } if target == self.card.id => {
+            Item::NodeMeta(meta) => self.handle_meta(now, &meta, true),
+            Item::Suspect(message) => self.handle_suspect(now, &message),
+            Item::Ping { nonce, target } if target == self.meta.id => {
                 let pong = wire::write(&Item::Pong { nonce, from: self.me() });
                 self.send_item(from, &pong);
             }
             Item::Ping { .. } => {}
-            Item::Pong { nonce, from } => self.check_answered(now, nonce, from),
-            Item::Event(event) => self.take_event(event),
+            Item::Pong { nonce, from } => self.on_check_pong(now, nonce, from),
+            Item::Event(event) => self.handle_event(event),
             // Already handled with the message that they are piggybacked on.
             Item::Coordinate(_) | Item::Cluster(_) | Item::Digest(_) => {}
         }
     }
 
-    pub(super) fn take_card(&mut self, now: Instant, card: &Card, pass_on: bool) {
-        self.follow_bootstrap(now, card.id, card.counter, card.lineage());
+    pub(super) fn handle_meta(&mut self, now: Instant, meta: &NodeMeta, rebroadcast: bool) {
+        self.follow_bootstrap(now, meta.id, meta.counter, meta.lineage());
         // Metadata may arrive before its member has evicted a dead one, so its limit is higher.
-        if card.id != self.card.id && self.table.learn(card, self.config.members_max.saturating_mul(2)) {
-            self.touched.insert(card.id);
-            self.classify(now, card);
-            if pass_on {
-                self.publish(card);
+        if meta.id != self.meta.id && self.table.insert_meta(meta, self.config.members_max.saturating_mul(2)) {
+            self.dirty.insert(meta.id);
+            self.update_foreign(now, meta);
+            if rebroadcast {
+                self.broadcast_meta(meta);
             }
         }
     }
 
-    fn take_doubt(&mut self, now: Instant, doubt: &Doubt) {
-        let Doubt { who, incarnation, from } = *doubt;
-        let known = self.table.get(who.id).is_some_and(|known| known.who == who && known.is_live());
+    fn handle_suspect(&mut self, now: Instant, message: &SuspectMessage) {
+        let SuspectMessage { identity, incarnation, from } = *message;
+        let known = self.table.get(identity.id).is_some_and(|known| known.identity == identity && known.is_live());
         // Ignore failed accusers: the fault may be that they receive nothing.
-        let doubter_failed = self.table.get(from).is_some_and(|doubter| !doubter.is_live());
-        if doubter_failed || (who != self.me() && !known) {
+        let accuser_failed = self.table.get(from).is_some_and(|accuser| !accuser.is_live());
+        if accuser_failed || (identity != self.me() && !known) {
             return;
         }
-        self.suspect(now, who, incarnation);
-        if who.id != self.card.id {
-            self.doubt(now, who, incarnation, from);
+        self.suspect(now, identity, incarnation);
+        if identity.id != self.meta.id {
+            self.confirm_suspicion(now, identity, incarnation, from);
         }
     }
 
     /// Marks a member as suspect. A suspicion of this agent is refuted.
-    pub(super) fn suspect(&mut self, now: Instant, who: Identity, incarnation: u16) {
-        self.hear(now, Life::new(who, incarnation, State::Suspect), true);
+    pub(super) fn suspect(&mut self, now: Instant, identity: Identity, incarnation: u16) {
+        self.apply_update(now, MemberUpdate::new(identity, incarnation, State::Suspect), true);
     }
 
     /// Records that `from` failed to reach the member. Ignored unless the member is suspect at that incarnation.
-    pub(super) fn doubt(&mut self, now: Instant, who: Identity, incarnation: u16, from: Uuid) {
-        if !self.is_suspect(&who, incarnation) {
+    pub(super) fn confirm_suspicion(&mut self, now: Instant, identity: Identity, incarnation: u16, from: Uuid) {
+        if !self.is_suspect(&identity, incarnation) {
             return;
         }
-        let known = self.suspicions.get(&who.id).is_some_and(|s| (s.who, s.incarnation) == (who, incarnation));
+        let known =
+            self.suspicions.get(&identity.id).is_some_and(|s| (s.identity, s.incarnation) == (identity, incarnation));
         if !known {
-            let members = self.table.living() + 1;
-            let suspicion = Suspicion::new(who, incarnation, now, members, self.config.suspicion_min);
-            self.suspicions.insert(who.id, suspicion);
+            let members = self.table.live_count() + 1;
+            let suspicion = Suspicion::new(identity, incarnation, now, members, self.config.suspicion_min);
+            self.suspicions.insert(identity.id, suspicion);
         }
-        let Some(suspicion) = self.suspicions.get_mut(&who.id) else { return };
-        let news = suspicion.doubt(from);
+        let Some(suspicion) = self.suspicions.get_mut(&identity.id) else { return };
+        let is_new = suspicion.confirm(from);
         let deadline = suspicion.deadline();
         let early = suspicion.early_deadline(self.config.suspicion_min);
-        if news {
-            let times = self.transmissions();
-            let item = Item::Suspect(Doubt { who, incarnation, from });
-            self.queue.push(Key::Suspect { who: who.id, from }, times, || wire::write(&item));
+        if is_new {
+            let transmits = self.retransmit_limit();
+            let item = Item::Suspect(SuspectMessage { identity, incarnation, from });
+            self.broadcasts.push(Key::Suspect { identity: identity.id, from }, transmits, || wire::write(&item));
             self.urgent = true;
-            self.timers.set(deadline, Task::Suspicion(who.id));
+            self.timers.set(deadline, Task::Suspicion(identity.id));
         }
         // Large clusters detect failures early by extra checks. Their timeout is too short for a WAN, and for an agent
         // with poor local health.
-        if let Some(early) = early.filter(|_| news && self.probing.stretch(self.config.probe_timeout) < CHECK_TIME) {
-            if from == self.card.id {
-                self.timers.set(now.max(early - CHECK_TIME), Task::Ended(who, incarnation));
+        if let Some(early) =
+            early.filter(|_| is_new && self.probing.scale_timeout(self.config.probe_timeout) < CHECK_TIME)
+        {
+            if from == self.meta.id {
+                self.timers.set(now.max(early - CHECK_TIME), Task::ExitCheck(identity, incarnation));
             }
             self.sweep(now);
         }
-        if !known && from != self.card.id {
-            self.look_for_ourselves(now, who, incarnation);
+        if !known && from != self.meta.id {
+            self.maybe_check_suspect(now, identity, incarnation);
         }
-        self.touched.insert(who.id);
+        self.dirty.insert(identity.id);
     }
 
     /// If every member confirmed a suspicion only at its next probe, that would take longer the larger the cluster is.
     /// So a few members, about twice as many as are needed, check the suspect at once; their pings also tell it of the
     /// suspicion.
-    fn look_for_ourselves(&mut self, now: Instant, who: Identity, incarnation: u16) {
+    fn maybe_check_suspect(&mut self, now: Instant, identity: Identity, incarnation: u16) {
         let wanted = 2 * CONFIRMATIONS as u64;
-        if self.rng.below(self.table.living() as u64) < wanted {
-            self.start_check(now, who, Purpose::Confirm(incarnation));
+        if self.rng.below(self.table.live_count() as u64) < wanted {
+            self.start_check(now, identity, CheckPurpose::Confirm(incarnation));
         }
     }
 
-    pub(super) fn is_suspect(&self, who: &Identity, incarnation: u16) -> bool {
-        let suspect = (*who, incarnation, State::Suspect);
-        self.table.get(who.id).is_some_and(|known| (known.who, known.incarnation, known.state) == suspect)
+    pub(super) fn is_suspect(&self, identity: &Identity, incarnation: u16) -> bool {
+        let suspect = (*identity, incarnation, State::Suspect);
+        self.table.get(identity.id).is_some_and(|known| (known.identity, known.incarnation, known.state) == suspect)
     }
 
     /// Starts or ends the suspicion of a member, according to its known state.
-    pub(super) fn review(&mut self, now: Instant, id: Uuid) {
+    pub(super) fn update_suspicion(&mut self, now: Instant, id: Uuid) {
         let known = self.table.get(id).filter(|known| known.state == State::Suspect);
-        let suspect = known.map(|known| (known.who, known.incarnation));
+        let suspect = known.map(|known| (known.identity, known.incarnation));
         match (suspect, self.suspicions.get(&id)) {
-            (Some((who, incarnation)), known)
-                if known.is_none_or(|known| (known.who, known.incarnation) != (who, incarnation)) =>
+            (Some((identity, incarnation)), known)
+                if known.is_none_or(|known| (known.identity, known.incarnation) != (identity, incarnation)) =>
             {
                 // No accuser is known, so the maximum timeout applies until confirmations arrive.
-                let members = self.table.living() + 1;
-                let suspicion = Suspicion::new(who, incarnation, now, members, self.config.suspicion_min);
+                let members = self.table.live_count() + 1;
+                let suspicion = Suspicion::new(identity, incarnation, now, members, self.config.suspicion_min);
                 self.timers.set(suspicion.deadline(), Task::Suspicion(id));
                 self.suspicions.insert(id, suspicion);
-                self.look_for_ourselves(now, who, incarnation);
-                self.touched.insert(id);
+                self.maybe_check_suspect(now, identity, incarnation);
+                self.dirty.insert(id);
             }
             (None, Some(_)) => {
                 self.suspicions.remove(&id);
-                self.queue.drop_suspicions(id);
-                self.touched.insert(id);
+                self.broadcasts.drop_suspicions(id);
+                self.dirty.insert(id);
             }
             _ => {}
         }
@@ -527,36 +534,36 @@ impl Gossip {
     /// Ends a suspicion that was not refuted.
     pub(super) fn declare_down(&mut self, now: Instant, id: Uuid) {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
-        let who = suspicion.who;
+        let identity = suspicion.identity;
         let incarnation = suspicion.incarnation;
         // An agent that receives nothing misses every refutation, so it does not broadcast a failure that no other
         // member has confirmed. The others run their own suspicion timers.
-        let is_shared = suspicion.has_doubter_besides(self.card.id);
-        if !self.is_suspect(&who, incarnation) {
-            return self.review(now, id);
+        let is_confirmed = suspicion.has_accuser_besides(self.meta.id);
+        if !self.is_suspect(&identity, incarnation) {
+            return self.update_suspicion(now, id);
         }
-        self.hear(now, Life::down(who), is_shared);
+        self.apply_update(now, MemberUpdate::down(identity), is_confirmed);
         if let Some(entry) = self.table.entries.get_mut(&id) {
-            entry.unconfirmed = !is_shared;
+            entry.unconfirmed = !is_confirmed;
         }
         self.urgent = true;
-        self.tell_down(now, who);
+        self.notify_down(now, identity);
     }
 
     pub(super) fn swim_timer(&mut self, now: Instant, timer: Timer<Identity>) {
         match &timer {
-            Timer::ProbeRandomMember(_) => self.probing.finished(),
+            Timer::ProbeRandomMember(_) => self.probing.finish(),
             Timer::SendIndirectProbe { probed_id, .. } => {
                 // As in memberlist, a TCP probe runs beside the indirect ones, in case only UDP is blocked.
-                if let Some(number) = self.probing.unanswered(probed_id) {
+                if let Some(number) = self.probing.unacked(probed_id) {
                     let target = *probed_id;
-                    let suspected = self.suspicions.get(&target.id).map(|s| (s.who.counter, s.incarnation));
-                    let ask = Ask::Ping { target: target.id, suspected };
-                    self.dial(now, target.address, Errand::Fallback { target, number }, ask);
+                    let suspected = self.suspicions.get(&target.id).map(|s| (s.identity.counter, s.incarnation));
+                    let request = Request::Ping { target: target.id, suspected };
+                    self.dial(now, target.address, DialPurpose::Fallback { target, number }, request);
                 }
             }
             _ => {}
         }
-        self.drive(now, |swim, caught| swim.handle_timer(timer, caught));
+        self.drive_foca(now, |swim, effects| swim.handle_timer(timer, effects));
     }
 }

@@ -4,7 +4,7 @@
 use super::identity::Identity;
 use super::member::{Member, MemberStatus};
 use super::output::MemberEvent;
-use super::wire::Card;
+use super::wire::NodeMeta;
 use foca::State;
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
@@ -14,12 +14,12 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// A SWIM update: an identity with its incarnation and state.
-pub(super) type Life = foca::Member<Identity>;
+pub(super) type MemberUpdate = foca::Member<Identity>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// The identity with the highest known counter.
-    pub(super) who: Identity,
+    pub(super) identity: Identity,
     pub(super) incarnation: u16,
     pub(super) state: State,
     /// When it went down.
@@ -31,27 +31,27 @@ pub(super) struct Entry {
     /// Declared dead by this agent without another member's confirmation.
     pub(super) unconfirmed: bool,
     /// The case-folded name under which it was last reported to the host.
-    shown: Option<Arc<str>>,
+    reported: Option<Arc<str>>,
     pub(super) conflicts_with: Option<Uuid>,
 }
 
 impl Entry {
-    fn new(life: &Life, now: Instant) -> Self {
+    fn new(update: &MemberUpdate, now: Instant) -> Self {
         Self {
-            who: *life.id(),
-            incarnation: life.incarnation(),
-            state: life.state(),
+            identity: *update.id(),
+            incarnation: update.incarnation(),
+            state: update.state(),
             since: now,
             left: None,
             pruned: false,
             unconfirmed: false,
-            shown: None,
+            reported: None,
             conflicts_with: None,
         }
     }
 
-    pub(super) fn life(&self) -> Life {
-        Life::new(self.who, self.incarnation, self.state)
+    pub(super) fn to_update(&self) -> MemberUpdate {
+        MemberUpdate::new(self.identity, self.incarnation, self.state)
     }
 
     pub(super) fn is_live(&self) -> bool {
@@ -60,7 +60,7 @@ impl Entry {
 
     /// Whether the current identity, or a later one, has left.
     pub(super) fn has_left(&self) -> bool {
-        self.left.is_some_and(|counter| counter >= self.who.counter)
+        self.left.is_some_and(|counter| counter >= self.identity.counter)
     }
 
     fn status(&self) -> MemberStatus {
@@ -75,31 +75,31 @@ impl Entry {
 
 /// The effect of an update on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Transition {
     /// It is alive, and was dead or unknown before.
-    Rose,
-    Fell,
+    CameUp,
+    WentDown,
     Changed,
 }
 
 /// The precedence of updates about one member (SWIM, section 4.2): the higher counter wins, then down, then the higher
 /// incarnation, then suspect over alive. foca uses the same order.
-fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
-    let who = life.id();
-    let state = life.state();
-    let incarnation = if state == State::Down { 0 } else { life.incarnation() };
-    (who.counter, who.address, state == State::Down, incarnation, state == State::Suspect)
+fn rank(update: &MemberUpdate) -> (u64, std::net::SocketAddr, bool, u16, bool) {
+    let identity = update.id();
+    let state = update.state();
+    let incarnation = if state == State::Down { 0 } else { update.incarnation() };
+    (identity.counter, identity.address, state == State::Down, incarnation, state == State::Suspect)
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) entries: BTreeMap<Uuid, Entry>,
-    pub(super) cards: BTreeMap<Uuid, Card>,
+    pub(super) metas: BTreeMap<Uuid, NodeMeta>,
     /// Members whose metadata names another cluster, with the counter of that metadata.
     pub(super) foreign: BTreeMap<Uuid, u64>,
     /// The members as last reported to the host, by case-folded name.
-    shown: BTreeMap<(Arc<str>, Uuid), Member>,
-    living: usize,
+    reported: BTreeMap<(Arc<str>, Uuid), Member>,
+    live_count: usize,
 }
 
 impl Table {
@@ -108,12 +108,12 @@ impl Table {
     }
 
     /// Number of live members, without this agent.
-    pub(super) const fn living(&self) -> usize {
-        self.living
+    pub(super) const fn live_count(&self) -> usize {
+        self.live_count
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
-        self.shown.values()
+        self.reported.values()
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = &Entry> {
@@ -121,61 +121,61 @@ impl Table {
     }
 
     /// Applies an update. Returns `None` if it is outdated.
-    pub(super) fn hear(&mut self, now: Instant, news: &Life) -> Option<Step> {
-        let lives = news.state() != State::Down;
-        let id = news.id().id;
-        let lived = match self.entries.get_mut(&id) {
+    pub(super) fn apply_update(&mut self, now: Instant, update: &MemberUpdate) -> Option<Transition> {
+        let is_live = update.state() != State::Down;
+        let id = update.id().id;
+        let was_live = match self.entries.get_mut(&id) {
             None => {
-                self.entries.insert(id, Entry::new(news, now));
+                self.entries.insert(id, Entry::new(update, now));
                 false
             }
-            Some(entry) if rank(news) <= rank(&entry.life()) => return None,
+            Some(entry) if rank(update) <= rank(&entry.to_update()) => return None,
             Some(entry) => {
-                let lived = entry.is_live();
-                entry.who = *news.id();
-                entry.incarnation = news.incarnation();
-                entry.state = news.state();
+                let was_live = entry.is_live();
+                entry.identity = *update.id();
+                entry.incarnation = update.incarnation();
+                entry.state = update.state();
                 entry.unconfirmed = false;
-                if lived && !lives {
+                if was_live && !is_live {
                     entry.since = now;
                 }
-                lived
+                was_live
             }
         };
-        Some(match (lived, lives) {
+        Some(match (was_live, is_live) {
             (false, true) => {
-                self.living += 1;
-                Step::Rose
+                self.live_count += 1;
+                Transition::CameUp
             }
             (true, false) => {
-                self.living -= 1;
-                Step::Fell
+                self.live_count -= 1;
+                Transition::WentDown
             }
-            _ => Step::Changed,
+            _ => Transition::Changed,
         })
     }
 
     /// This member as last reported to the host.
-    pub(super) fn shown(&self, id: Uuid) -> Option<&Member> {
-        let name = self.entries.get(&id)?.shown.as_ref()?;
-        self.shown.get(&(Arc::clone(name), id))
+    pub(super) fn reported(&self, id: Uuid) -> Option<&Member> {
+        let name = self.entries.get(&id)?.reported.as_ref()?;
+        self.reported.get(&(Arc::clone(name), id))
     }
 
     /// The members reported under this name, ignoring case as the catalog does.
     pub(super) fn named(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
         let name: Arc<str> = Arc::from(&*folded(name));
         let from = (Arc::clone(&name), Uuid::nil());
-        let shown = self.shown.range(from..).take_while(move |((of, _), _)| *of == name);
-        shown.filter_map(|((_, id), _)| self.entries.get(id))
+        let reported = self.reported.range(from..).take_while(move |((of, _), _)| *of == name);
+        reported.filter_map(|((_, id), _)| self.entries.get(id))
     }
 
     /// Stores the metadata if it is newer and there is room. Returns whether it was stored.
-    pub(super) fn learn(&mut self, card: &Card, cards_max: usize) -> bool {
-        match self.cards.get(&card.id) {
-            Some(known) if known.age() >= card.age() => false,
-            None if self.cards.len() >= cards_max => false,
+    pub(super) fn insert_meta(&mut self, meta: &NodeMeta, metas_max: usize) -> bool {
+        match self.metas.get(&meta.id) {
+            Some(known) if known.revision() >= meta.revision() => false,
+            None if self.metas.len() >= metas_max => false,
             _ => {
-                self.cards.insert(card.id, card.clone());
+                self.metas.insert(meta.id, meta.clone());
                 true
             }
         }
@@ -183,47 +183,49 @@ impl Table {
 
     /// Brings the reported member up to date. Returns `None` if nothing changed. The inner event is absent if only a
     /// suspicion changed, or if a new member is already dead.
-    pub(super) fn shift(&mut self, id: Uuid) -> Option<Option<MemberEvent>> {
+    pub(super) fn refresh(&mut self, id: Uuid) -> Option<Option<MemberEvent>> {
         let entry = self.entries.get_mut(&id)?;
-        let next = self.cards.get(&id).filter(|_| !entry.pruned).map(|card| Member {
+        let next = self.metas.get(&id).filter(|_| !entry.pruned).map(|meta| Member {
             id,
-            name: card.name.clone(),
-            address: entry.who.address,
+            name: meta.name.clone(),
+            address: entry.identity.address,
             status: entry.status(),
-            tags: Arc::clone(&card.tags),
+            tags: Arc::clone(&meta.tags),
         });
-        let before = entry.shown.take().map(|name| (name, id));
-        let last = before.as_ref().and_then(|at| self.shown.remove(at));
+        let before = entry.reported.take().map(|name| (name, id));
+        let last = before.as_ref().and_then(|at| self.reported.remove(at));
         if let Some(next) = &next {
             let name = next.name.folded();
-            entry.shown = Some(Arc::clone(&name));
-            self.shown.insert((name, id), next.clone());
+            entry.reported = Some(Arc::clone(&name));
+            self.reported.insert((name, id), next.clone());
         }
         (last != next).then(|| event(last, next))
     }
 
     /// Removes a member, and returns it as last reported to the host.
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Member> {
-        self.cards.remove(&id);
+        self.metas.remove(&id);
         self.foreign.remove(&id);
         let entry = self.entries.remove(&id)?;
-        self.living -= usize::from(entry.is_live());
-        self.shown.remove(&(entry.shown?, id))
+        self.live_count -= usize::from(entry.is_live());
+        self.reported.remove(&(entry.reported?, id))
     }
 
     /// The members that have been down longest. Servers come last: a forgotten one loses its vote.
     pub(super) fn longest_down(&self, count: usize) -> Vec<Uuid> {
         let mut down: Vec<_> = self.entries.values().filter(|entry| !entry.is_live()).collect();
-        down.sort_by_cached_key(|entry| (self.cards.get(&entry.who.id).is_some_and(Card::has_log), entry.since));
-        down.iter().take(count).map(|entry| entry.who.id).collect()
+        down.sort_by_cached_key(|entry| {
+            (self.metas.get(&entry.identity.id).is_some_and(NodeMeta::has_log), entry.since)
+        });
+        down.iter().take(count).map(|entry| entry.identity.id).collect()
     }
 
     /// The members that have been down for long enough to be reaped, and those of which only metadata is known.
     pub(super) fn expired(&self, now: Instant, dead: Duration, left: Duration) -> Vec<Uuid> {
-        let over =
+        let is_expired =
             |entry: &&Entry| !entry.is_live() && now.since(entry.since) >= if entry.has_left() { left } else { dead };
-        let orphans = self.cards.keys().copied().filter(|id| !self.entries.contains_key(id));
-        self.entries.values().filter(over).map(|entry| entry.who.id).chain(orphans).collect()
+        let orphans = self.metas.keys().copied().filter(|id| !self.entries.contains_key(id));
+        self.entries.values().filter(is_expired).map(|entry| entry.identity.id).chain(orphans).collect()
     }
 }
 

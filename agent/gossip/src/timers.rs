@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Task {
-    Swim(foca::Timer<Identity>),
+    Foca(foca::Timer<Identity>),
     Gossip,
     PushPull,
     /// The number of this step within the reconnect period.
@@ -17,11 +17,11 @@ pub(super) enum Task {
     Reap,
     Suspicion(Uuid),
     /// Check whether the process of a suspect with this incarnation has ended.
-    Ended(Identity, u16),
+    ExitCheck(Identity, u16),
     /// Request a member's metadata if gossip has not delivered it.
-    Fetch(Uuid),
+    FetchMeta(Uuid),
     /// The timeout of a dial.
-    Dial(u64),
+    DialTimeout(u64),
     /// The next ping, or the result, of a check.
     Check(u64),
     Join {
@@ -30,23 +30,23 @@ pub(super) enum Task {
         tries: u32,
     },
     /// The next gossip round of a leave, with the number of rounds so far.
-    Farewell(u32),
+    LeaveRound(u32),
     /// The next rows of a large push/pull.
     Merge,
     /// Report to the host that the list has changed.
-    List,
+    ReportList,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     tasks: BTreeMap<(Instant, u64), Task>,
-    set: u64,
+    next_sequence: u64,
 }
 
 impl Timers {
     pub(super) fn set(&mut self, at: Instant, task: Task) {
-        self.tasks.insert((at, self.set), task);
-        self.set += 1;
+        self.tasks.insert((at, self.next_sequence), task);
+        self.next_sequence += 1;
     }
 
     pub(super) fn has(&self, task: &Task) -> bool {

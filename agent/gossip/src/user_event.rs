@@ -189,13 +189,13 @@ impl Gossip {
         if !self.events.may_fire(now) {
             return Err(NotFired::TooMany);
         }
-        self.take_event(event.clone());
+        self.handle_event(event.clone());
         self.flush(now);
         Ok(Arc::new(event))
     }
 
     /// An event was fired or received. If it is new, it is reported to the host and rebroadcast.
-    pub(super) fn take_event(&mut self, event: UserEvent) {
+    pub(super) fn handle_event(&mut self, event: UserEvent) {
         let item = wire::write(&Item::Event(event.clone()));
         if item.len() > EVENT_MAX {
             self.counts.packets_malformed += 1;
@@ -204,8 +204,8 @@ impl Gossip {
         let id = event.id;
         if let Some(event) = self.events.learn(event) {
             // Sent as often as a leave: a lost event would only come with the next push/pull, half a minute later.
-            let times = self.transmissions() * 2;
-            self.queue.push(Key::Event(id), times, || item);
+            let transmits = self.retransmit_limit() * 2;
+            self.broadcasts.push(Key::Event(id), transmits, || item);
             self.urgent = true;
             self.out.push(Output::Heard(event));
         }
@@ -213,13 +213,13 @@ impl Gossip {
 
     /// Handles the events of a push/pull. An agent that has known no other member yet, live or dead, ignores the earlier
     /// ones.
-    pub(super) fn take_events(&mut self, clock: u64, events: Vec<UserEvent>) {
+    pub(super) fn merge_events(&mut self, clock: u64, events: Vec<UserEvent>) {
         if self.table.entries.is_empty() {
             self.events.witness(clock);
             self.events.since = self.events.since.max(clock);
         }
         for event in events {
-            self.take_event(event);
+            self.handle_event(event);
         }
         self.events.witness(clock);
     }

@@ -16,7 +16,7 @@ type Vector = [f64; DIMENSIONS];
 const ERROR_MAX: f64 = 1.5;
 /// How far one measurement moves the estimated error, and the coordinate (the paper's c_e and c_c).
 const ERROR_GAIN: f64 = 0.25;
-const PLACE_GAIN: f64 = 0.25;
+const COORDINATE_GAIN: f64 = 0.25;
 const HEIGHT_MIN: f64 = 10e-6;
 const ADJUSTMENTS: usize = 20;
 /// Number of latest round-trip times that are kept of each neighbour; their median is used.
@@ -67,7 +67,7 @@ impl Vivaldi {
         }
         let seconds = self.median(id, round_trip.as_secs_f64()).max(ZERO);
         // If the coordinate is no longer finite, which a peer's coordinate can cause, it is reset to the origin.
-        self.coordinate = self.moved(other, seconds).unwrap_or_else(origin);
+        self.coordinate = self.updated(other, seconds).unwrap_or_else(origin);
     }
 
     /// The median of this neighbour's latest times.
@@ -88,46 +88,46 @@ impl Vivaldi {
         sorted.get(sorted.len() / 2).copied().unwrap_or(seconds)
     }
 
-    fn moved(&mut self, other: &Coordinate, seconds: f64) -> Option<Coordinate> {
-        let here = self.coordinate;
-        let distance = here.distance(other);
-        let wrongness = (distance - seconds).abs() / seconds;
-        let weight = here.error() / (here.error() + other.error()).max(ZERO);
-        let error = ERROR_GAIN * weight * wrongness + here.error() * (1.0 - ERROR_GAIN * weight);
-        let force = PLACE_GAIN * weight * (seconds - distance);
-        let there = self.push(&here, other, force, error.min(ERROR_MAX))?;
+    fn updated(&mut self, other: &Coordinate, seconds: f64) -> Option<Coordinate> {
+        let current = self.coordinate;
+        let distance = current.distance(other);
+        let relative_error = (distance - seconds).abs() / seconds;
+        let weight = current.error() / (current.error() + other.error()).max(ZERO);
+        let error = ERROR_GAIN * weight * relative_error + current.error() * (1.0 - ERROR_GAIN * weight);
+        let force = COORDINATE_GAIN * weight * (seconds - distance);
+        let next = self.apply_force(&current, other, force, error.min(ERROR_MAX))?;
 
         if self.adjustments.len() >= ADJUSTMENTS {
             self.adjustments.pop_front();
         }
-        self.adjustments.push_back(seconds - there.raw_distance(other));
+        self.adjustments.push_back(seconds - next.raw_distance(other));
         let adjustment = self.adjustments.iter().sum::<f64>() / (2 * ADJUSTMENTS) as f64;
-        let there = coordinate(*there.vector(), there.height(), there.error(), adjustment)?;
+        let next = coordinate(*next.vector(), next.height(), next.error(), adjustment)?;
 
-        let pull = origin().distance(&there) / GRAVITY_RADIUS;
-        self.push(&there, &origin(), -(pull * pull), there.error())
+        let pull = origin().distance(&next) / GRAVITY_RADIUS;
+        self.apply_force(&next, &origin(), -(pull * pull), next.error())
     }
 
     /// Moves a place away from another one, or towards it if the force is below zero.
-    fn push(&mut self, here: &Coordinate, other: &Coordinate, force: f64, error: f64) -> Option<Coordinate> {
-        let (direction, between) = self.direction(here.vector(), other.vector());
-        let mut vector = *here.vector();
+    fn apply_force(&mut self, current: &Coordinate, other: &Coordinate, force: f64, error: f64) -> Option<Coordinate> {
+        let (direction, distance) = self.direction(current.vector(), other.vector());
+        let mut vector = *current.vector();
         for (number, unit) in vector.iter_mut().zip(direction) {
             *number += unit * force;
         }
-        let mut height = here.height();
-        if between > ZERO {
-            height = ((here.height() + other.height()) * force / between + here.height()).max(HEIGHT_MIN);
+        let mut height = current.height();
+        if distance > ZERO {
+            height = ((current.height() + other.height()) * force / distance + current.height()).max(HEIGHT_MIN);
         }
-        coordinate(vector, height, error, here.adjustment())
+        coordinate(vector, height, error, current.adjustment())
     }
 
-    /// The unit vector from `other` to `here`, and their distance. If both are at one coordinate, the direction is random.
-    fn direction(&mut self, here: &Vector, other: &Vector) -> (Vector, f64) {
-        let apart: Vector = std::array::from_fn(|at| here[at] - other[at]);
-        let between = magnitude(&apart);
-        if between > ZERO {
-            return (apart.map(|number| number / between), between);
+    /// The unit vector from `other` to `current`, and their distance. If both are at one coordinate, the direction is random.
+    fn direction(&mut self, current: &Vector, other: &Vector) -> (Vector, f64) {
+        let difference: Vector = std::array::from_fn(|at| current[at] - other[at]);
+        let distance = magnitude(&difference);
+        if distance > ZERO {
+            return (difference.map(|number| number / distance), distance);
         }
         let random: Vector = std::array::from_fn(|_| self.rng.below(1 << 32) as f64 / f64::from(1u32 << 31) - 1.0);
         let length = magnitude(&random);
@@ -168,7 +168,7 @@ mod tests {
         for a in 0..nodes {
             for b in 0..a {
                 let estimate = all[a].coordinate().distance(&all[b].coordinate());
-                errors.push((estimate - truth(a, b)).abs() / truth(a, b));
+                errors.apply_force((estimate - truth(a, b)).abs() / truth(a, b));
             }
         }
         errors.sort_unstable_by(f64::total_cmp);
@@ -181,13 +181,13 @@ mod tests {
         let site = |node: usize| node % 3;
         let link = |node: usize| 0.0002 + 0.0001 * (node % 5) as f64;
         let sites = |a: usize, b: usize| {
-            let between = match (site(a).min(site(b)), site(a).max(site(b))) {
+            let distance = match (site(a).min(site(b)), site(a).max(site(b))) {
                 (a, b) if a == b => 0.0,
                 (0, 1) => 0.020,
                 (0, 2) => 0.045,
                 _ => 0.035,
             };
-            between + link(a) + link(b)
+            distance + link(a) + link(b)
         };
         // A flat network, and nodes on a line.
         let flat = |_: usize, _: usize| 0.0005;

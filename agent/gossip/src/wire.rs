@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 /// A member's name and tags. The higher counter wins, then the higher version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Card {
+pub(crate) struct NodeMeta {
     pub(crate) id: Uuid,
     pub(crate) counter: u64,
     pub(crate) version: u64,
@@ -25,8 +25,8 @@ pub(crate) struct Card {
     pub(crate) tags: Arc<BTreeMap<String, String>>,
 }
 
-impl Card {
-    pub(crate) const fn age(&self) -> (u64, u64) {
+impl NodeMeta {
+    pub(crate) const fn revision(&self) -> (u64, u64) {
         (self.counter, self.version)
     }
 
@@ -43,9 +43,9 @@ impl Card {
 /// One of our own items in a packet. Each is preceded by its length, so that an older release can skip a newer kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Item {
-    Card(Card),
+    NodeMeta(NodeMeta),
     Left(Left),
-    Suspect(Doubt),
+    Suspect(SuspectMessage),
     /// Asks whether `target` is there.
     Ping {
         nonce: u64,
@@ -73,10 +73,10 @@ pub(crate) struct Digest {
     pub(crate) all: u32,
 }
 
-/// The first fields of an [`Item::Card`].
+/// The first fields of an [`Item::NodeMeta`].
 #[derive(Deserialize)]
 enum ItemHead {
-    Card { id: Uuid, age: (u64, u64) },
+    NodeMeta { id: Uuid, revision: (u64, u64) },
 }
 
 /// A member left on purpose, or is to be treated as if it had.
@@ -93,8 +93,8 @@ pub(crate) struct Left {
 
 /// `from` failed to reach `identity`. Each independent accuser shortens the suspicion (Lifeguard, section IV.B).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Doubt {
-    pub(crate) who: Identity,
+pub(crate) struct SuspectMessage {
+    pub(crate) identity: Identity,
     pub(crate) incarnation: u16,
     pub(crate) from: Uuid,
 }
@@ -102,7 +102,7 @@ pub(crate) struct Doubt {
 /// One member in a push/pull.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    pub(crate) who: Identity,
+    pub(crate) identity: Identity,
     #[doc(hidden)]
     pub incarnation: u16,
     pub(crate) state: WireState,
@@ -110,12 +110,12 @@ pub struct Row {
     pub(crate) pruned: bool,
     /// How long it has been down: without this, two agents would remind each other of dead members forever.
     pub(crate) down_ms: u64,
-    pub(crate) card: Option<Card>,
+    pub(crate) meta: Option<NodeMeta>,
 }
 
 /// One side of a push/pull.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sync {
+pub struct PushPull {
     pub(crate) datacenter: String,
     pub(crate) label: String,
     pub(crate) from: Identity,
@@ -126,19 +126,19 @@ pub struct Sync {
     pub(crate) events: Vec<UserEvent>,
 }
 
-impl Sync {
-    pub(crate) fn sender(&self) -> Option<&Card> {
-        self.rows.first()?.card.as_ref().filter(|card| card.id == self.from.id)
+impl PushPull {
+    pub(crate) fn sender(&self) -> Option<&NodeMeta> {
+        self.rows.first()?.meta.as_ref().filter(|meta| meta.id == self.from.id)
     }
 
-    pub(crate) fn live(&self) -> impl Iterator<Item = (SocketAddr, &Card)> {
+    pub(crate) fn live(&self) -> impl Iterator<Item = (SocketAddr, &NodeMeta)> {
         let live = self.rows.iter().filter(|row| row.state != WireState::Down);
-        live.filter_map(|row| Some((row.who.address, row.card.as_ref()?)))
+        live.filter_map(|row| Some((row.identity.address, row.meta.as_ref()?)))
     }
 
     /// The live servers that have a log.
-    pub(crate) fn servers(&self) -> impl Iterator<Item = (SocketAddr, &Card)> {
-        self.live().filter(|(_, card)| card.has_log())
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (SocketAddr, &NodeMeta)> {
+        self.live().filter(|(_, meta)| meta.has_log())
     }
 }
 
@@ -156,7 +156,7 @@ pub enum JoinKind {
 
 /// The trailer of every request. Earlier releases neither send nor read it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct RequestOrigin {
     pub(crate) kind: JoinKind,
     pub(crate) lineage: Option<Lineage>,
     /// Whether the sender knows a live server of its cluster.
@@ -164,24 +164,24 @@ pub(crate) struct Origin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
+pub enum Request {
     /// A join, sent before the first gossip packet.
-    Join { name: NodeName, sync: Sync },
+    Join { name: NodeName, state: PushPull },
     /// The periodic push/pull, meant for this member only.
-    Sync { target: Uuid, sync: Sync },
+    PushPull { target: Uuid, state: PushPull },
     /// The fallback probe. It tells a suspect of the suspicion, which lets it refute in its response.
     Ping { target: Uuid, suspected: Option<(u64, u16)> },
     /// A push/pull with any agent of this name, at the address where a member of that name was.
-    Heir { name: NodeName, sync: Sync },
+    PushPullByName { name: NodeName, state: PushPull },
     /// A keyring operation. With `dry_run`, the receiver only checks that it could apply it.
-    Keys { target: Uuid, by: Uuid, order: KeyOrder, trial: bool },
+    Keys { target: Uuid, by: Uuid, order: KeyOrder, dry_run: bool },
     /// Requests the members, for the linked agent of another cluster that has this address.
     Link(SocketAddr),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reply {
-    State(Sync),
+pub enum Response {
+    State(PushPull),
     Pong {
         from: Identity,
         incarnation: u16,
@@ -235,13 +235,13 @@ pub enum JoinRefused {
     #[error("the member admits no agent from {0}: add its network to serf_lan_allowed_cidrs there")]
     Network(IpAddr),
     /// `servers`: its live ones, if the joiner could change to it.
-    #[error("the member belongs to another cluster, {theirs}{}: correct retry_join, or move a client agent there with `lictor join`", obstacle(.servers))]
+    #[error("the member belongs to another cluster, {theirs}{}: correct retry_join, or move a client agent there with `lictor join`", no_servers_hint(.servers))]
     Cluster { theirs: Lineage, servers: Vec<SocketAddr> },
     #[error("the member has no cluster yet: try again when it has one")]
     NoCluster,
 }
 
-const fn obstacle(servers: &[SocketAddr]) -> &'static str {
+const fn no_servers_hint(servers: &[SocketAddr]) -> &'static str {
     if servers.is_empty() { ", which has no live server, or has a member with this agent's name" } else { "" }
 }
 
@@ -276,11 +276,11 @@ pub(crate) fn append(payload: &mut Vec<u8>, item: &[u8], size_max: usize) -> boo
 /// Metadata for which `is_known` holds, given its ID and revision, is skipped: it arrives many times, and its tags are
 /// costly to decode.
 pub(crate) fn split(payload: &[u8], is_known: impl Fn(Uuid, (u64, u64)) -> bool) -> Option<(&[u8], Vec<Item>)> {
-    let (swim, mut rest) = chop(payload)?;
+    let (swim, mut rest) = split_length_prefixed(payload)?;
     let mut items = Vec::new();
     while !rest.is_empty() {
-        let (item, after) = chop(rest)?;
-        if !read(item).is_some_and(|ItemHead::Card { id, age }| is_known(id, age)) {
+        let (item, after) = split_length_prefixed(rest)?;
+        if !read(item).is_some_and(|ItemHead::NodeMeta { id, revision }| is_known(id, revision)) {
             items.extend(read::<Item>(item));
         }
         rest = after;
@@ -288,7 +288,7 @@ pub(crate) fn split(payload: &[u8], is_known: impl Fn(Uuid, (u64, u64)) -> bool)
     Some((swim, items))
 }
 
-fn chop(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<2>()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }

@@ -1,11 +1,11 @@
 //! Joins that reach another cluster: when they are refused, and when an agent changes its cluster.
 
-use super::Ticket;
+use super::PendingJoin;
 use crate::core::Gossip;
 use crate::lineage::Lineage;
 use crate::member::Member;
 use crate::output::JoinError;
-use crate::wire::{Card, JoinKind, JoinRefused, Origin, Reply, Sync};
+use crate::wire::{JoinKind, JoinRefused, NodeMeta, PushPull, RequestOrigin, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
@@ -14,21 +14,21 @@ const SERVERS_MAX: usize = 16;
 
 impl Gossip {
     /// The response to a joiner whose cluster is not this agent's. `None` if the join continues.
-    pub(super) fn answer_foreign(
+    pub(super) fn handle_foreign_join(
         &mut self,
         now: Instant,
         name: &NodeName,
-        sync: &Sync,
-        origin: Option<Origin>,
-    ) -> Option<Reply> {
-        let theirs = self.lineage_of(sync)?;
+        state: &PushPull,
+        origin: Option<RequestOrigin>,
+    ) -> Option<Response> {
+        let theirs = self.lineage_of(state)?;
         let Some(ours) = self.cluster.lineage else {
             let origin = origin?;
             let is_unasked = origin.kind == JoinKind::Remembered;
             return self
-                .declines(sync, origin)
+                .adoption_refusal(state, origin)
                 .or_else(|| is_unasked.then_some(JoinRefused::NoCluster))
-                .map(Reply::Refused);
+                .map(Response::Refused);
         };
         if ours == theirs {
             return None;
@@ -37,47 +37,48 @@ impl Gossip {
             // The nearest refusal that an earlier release can read.
             // The two sides swap, because the joiner reads it.
             let refused = JoinRefused::Label { theirs: format!("cluster {ours}"), ours: format!("cluster {theirs}") };
-            return Some(Reply::Refused(refused));
+            return Some(Response::Refused(refused));
         };
         if origin.kind == JoinKind::Explicit {
             if origin.has_servers && !self.has_servers() {
                 self.change_cluster(now, theirs);
                 return None;
             }
-            if sync.sender().is_some_and(Card::has_log) {
-                self.link(now, theirs, sync);
-                return Some(Reply::State(self.state(now)));
+            if state.sender().is_some_and(NodeMeta::has_log) {
+                self.link(now, theirs, state);
+                return Some(Response::State(self.state(now)));
             }
         }
         // The joiner must not leave its cluster for one that would refuse its name.
-        let is_name_taken = folded(name) == folded(&self.card.name)
-            || self.table.named(name).any(|holder| holder.is_live() && holder.who.address != sync.from.address);
+        let is_name_taken = folded(name) == folded(&self.meta.name)
+            || self.table.named(name).any(|holder| holder.is_live() && holder.identity.address != state.from.address);
         let servers = self.servers().take(if is_name_taken { 0 } else { SERVERS_MAX }).collect();
-        Some(Reply::Refused(JoinRefused::Cluster { theirs: ours, servers }))
+        Some(Response::Refused(JoinRefused::Cluster { theirs: ours, servers }))
     }
 
     /// Records `from` as a successor if its cluster was restored from a backup of this agent's.
     pub(crate) fn note_predecessors(&mut self, ticket: u64, from: SocketAddr, predecessors: &[Lineage]) {
         let is_own = |cluster: &Lineage| self.cluster.lineage == Some(*cluster) || self.cluster.history.knows(*cluster);
         if predecessors.iter().any(is_own) {
-            self.tickets.entry(ticket).and_modify(|open| open.successors.push(from));
+            self.joins.entry(ticket).and_modify(|join| join.successors.push(from));
         }
     }
 
     /// The cluster that a finished join leads to instead of this agent's own, and an address in it.
-    pub(super) fn next_cluster(&self, ticket: &Ticket) -> Option<(SocketAddr, Lineage)> {
-        if self.card.has_log() || ticket.found_servers {
+    pub(super) fn next_cluster(&self, ticket: &PendingJoin) -> Option<(SocketAddr, Lineage)> {
+        if self.meta.has_log() || ticket.found_servers {
             return None;
         }
         ticket.failures.iter().find_map(|(to, error)| {
             let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
-            let is_next = self.leads_to_successor(ticket, *to, servers) || self.is_meant(ticket, *to, servers);
+            let is_next =
+                self.leads_to_successor(ticket, *to, servers) || self.is_intended_cluster(ticket, *to, servers);
             (is_next && !servers.is_empty() && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
         })
     }
 
     /// Whether this agent has lost its servers, and finds their restored cluster where it expects them.
-    fn leads_to_successor(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
+    fn leads_to_successor(&self, ticket: &PendingJoin, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let history = &self.cluster.history;
         let is_last_server = history.server_addresses().any(|server| server == to);
         // A copy for staging may get the address of one failed server. A replacement has most of its servers there.
@@ -95,7 +96,7 @@ impl Gossip {
     }
 
     /// Whether the operator's addresses show that this agent belongs in the cluster of these servers.
-    fn is_meant(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
+    fn is_intended_cluster(&self, ticket: &PendingJoin, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let was_own = |address: &SocketAddr| {
             let is_there = |member: &Member| member.address == *address && member.is_server();
             self.cluster.remembered.contains(address) || self.table.members().any(is_there)
@@ -116,7 +117,7 @@ impl Gossip {
     }
 }
 
-impl Ticket {
+impl PendingJoin {
     fn has_failed_at(&self, address: SocketAddr) -> bool {
         self.failures.iter().any(|(to, _)| *to == address)
     }

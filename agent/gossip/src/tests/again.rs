@@ -49,10 +49,10 @@ fn emptied_machines_take_the_places_of_their_former_selves_at_once() {
         for gap in [0, 5, 50] {
             let survivor = emptied(n, gap, |member, n| if member == n { vec![1, 2] } else { vec![n] });
             let others = emptied(n, gap, |member, _| (1..=3).filter(|other| *other != member).collect());
-            let times = format!("{n} members, {gap} ms apart: {survivor} ms and {others} ms");
-            assert!(survivor < 5000, "{times}");
+            let transmits = format!("{n} members, {gap} ms apart: {survivor} ms and {others} ms");
+            assert!(survivor < 5000, "{transmits}");
             // Machines that joined only each other are found by the probes of the rest.
-            assert!(others < 12_000, "{times}");
+            assert!(others < 12_000, "{transmits}");
         }
     }
 }
@@ -98,7 +98,7 @@ fn dead_members_make_room_for_live_ones() {
         world.join(n, 1);
         world.run(5);
         assert_eq!([world.status(2, n), world.status(n, 2)], [Some(MemberStatus::Alive); 2], "{n}");
-        assert!(world.gossip(1).table.cards.len() <= 4);
+        assert!(world.gossip(1).table.metas.len() <= 4);
     }
     assert_eq!([world.status(1, 3), world.status(1, 10)], [None, Some(MemberStatus::Dead)]);
 }
@@ -106,16 +106,16 @@ fn dead_members_make_room_for_live_ones() {
 #[test]
 fn a_member_whose_incarnation_is_used_up_starts_anew_without_failing() {
     let mut world = World::cluster(1, 3);
-    let who = world.gossip(3).me();
+    let identity = world.gossip(3).me();
     for incarnation in [u16::MAX - 1, u16::MAX] {
         let now = world.now;
         world.with(address(1), |gossip| {
-            gossip.suspect(now, who, incarnation);
-            gossip.review(now, who.id);
+            gossip.suspect(now, identity, incarnation);
+            gossip.update_suspicion(now, identity.id);
             gossip.flush(now);
         });
         world.run(60);
         assert!(agree(&world));
     }
-    assert_eq!((world.gossip(3).me().counter, world.failures()), (who.counter + 1, Vec::new()));
+    assert_eq!((world.gossip(3).me().counter, world.failures()), (identity.counter + 1, Vec::new()));
 }

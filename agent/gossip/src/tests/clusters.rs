@@ -2,7 +2,7 @@
 
 use super::world::{World, address, id, name};
 use crate::seal::Kind;
-use crate::wire::{self, Ask, Numbered};
+use crate::wire::{self, Numbered, Request};
 use crate::{JoinKind, MemberStatus};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -98,12 +98,12 @@ fn a_server_that_bootstraps_another_cluster_does_not_list_the_old_members_as_lef
 fn members_that_an_earlier_release_passes_on_are_ignored_and_reported() {
     let mut world = two_clusters();
     let now = world.now;
-    let mut sync = world.gossip(2).state(now);
-    sync.rows.extend(world.gossip(4).state(now).rows);
-    sync.rows[0].card.as_mut().expect("its own").tags = Default::default();
+    let mut state = world.gossip(2).state(now);
+    state.rows.extend(world.gossip(4).state(now).rows);
+    state.rows[0].meta.as_mut().expect("its own").tags = Default::default();
     world.with(address(1), |gossip| {
-        let request = wire::write(&Numbered { number: 1, content: Ask::Sync { target: id(1), sync } });
-        let body = gossip.seal.close(Kind::Request, &request);
+        let request = wire::write(&Numbered { number: 1, content: Request::PushPull { target: id(1), state } });
+        let body = gossip.seal.wrap(Kind::Request, &request);
         gossip.request(now, &body);
         assert!(gossip.diagnosis(now).has_foreign_servers);
     });

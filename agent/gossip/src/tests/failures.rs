@@ -15,10 +15,10 @@ fn detection(seed: u64, fail: impl Fn(&mut World, u16)) -> Duration {
     let start = world.now;
     LOST.into_iter().for_each(|n| fail(&mut world, n));
     world.run(15);
-    let times =
+    let transmits =
         Vec::from_iter(world.failures().into_iter().filter(|(_, at, _)| *at == address(1)).map(|(when, ..)| when));
-    assert_eq!(times.len(), LOST.len());
-    times.into_iter().max().unwrap().since(start)
+    assert_eq!(transmits.len(), LOST.len());
+    transmits.into_iter().max().unwrap().since(start)
 }
 
 fn drop_packets(world: &mut World, n: u16) {

@@ -143,7 +143,7 @@ fn members_that_take_each_other_for_dead_exchange_one_notice() {
     let now = world.now;
     let other = world.gossip(2).me();
     let before = world.packets;
-    world.with(address(1), |gossip| gossip.tell_down(now, other));
+    world.with(address(1), |gossip| gossip.notify_down(now, other));
     world.run(1);
     assert_eq!(world.packets - before, 1);
 }

@@ -2,7 +2,7 @@
 
 use super::world::{World, address};
 use crate::seal::{Kind, Seal};
-use crate::wire::{self, Ask, Numbered};
+use crate::wire::{self, Numbered, Request};
 use crate::{Key, KeyOrder, Output, Plaintext};
 use std::collections::BTreeSet;
 
@@ -52,13 +52,13 @@ fn keys_never_travel_in_plain_text() {
         let id = gossip.me().id;
         let request = wire::write(&Numbered {
             number: 1,
-            content: Ask::Keys { target: id, by: id, order: KeyOrder::List, trial: false },
+            content: Request::Keys { target: id, by: id, order: KeyOrder::List, trial: false },
         });
         for keys in [vec![], vec![key(7)]] {
             let mut peer = Seal::new(&keys, "dc1", "", [1; 12]).expect("valid keys");
-            let response = gossip.request(now, &peer.close(Kind::Request, &request));
+            let response = gossip.request(now, &peer.wrap(Kind::Request, &request));
             assert!(!has_key(&response));
-            assert_eq!(has_key(&peer.open(Kind::Answer, &response).expect("readable")), !keys.is_empty());
+            assert_eq!(has_key(&peer.open(Kind::Response, &response).expect("readable")), !keys.is_empty());
         }
     });
 }

@@ -1,10 +1,10 @@
 //! Large clusters: what one push/pull costs, counted in steps, and probing by samples.
 
 use super::world::{World, address, id, name};
-use crate::identity::{LOOKS, WireState};
+use crate::identity::{LOOKUPS, WireState};
 use crate::merge::SLICE;
 use crate::seal::Kind;
-use crate::wire::{self, Ask, Card, Item, Numbered, Reply, Row, Sync};
+use crate::wire::{self, Item, NodeMeta, Numbered, PushPull, Request, Response, Row};
 use crate::{Gossip, GossipConfig, Identity, MemberEvent, MemberStatus, Output};
 use bytes::Bytes;
 use lictor_base::rng::Rng;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const NOW: Instant = Instant(1_000_000_000_000);
 
-fn who(number: u32) -> Identity {
+fn test_identity(number: u32) -> Identity {
     let [_, b, c, d] = number.to_be_bytes();
     Identity { id: id(number.into()), counter: 1, address: ([10, b, c, d], 8301).into() }
 }
@@ -24,13 +24,13 @@ fn row(number: u32) -> Row {
     let tags = ["role", "dc", "segment", "lictor", "vsn", "vsn_min", "vsn_max", "acls", "build"];
     let tags = Arc::new(tags.map(|key| (key.to_owned(), "node".to_owned())).into());
     let name = format!("node-{number}").as_str().into();
-    let card = Card { id: who(number).id, counter: 1, version: 1, name, tags };
+    let meta = NodeMeta { id: test_identity(number).id, counter: 1, version: 1, name, tags };
     let incarnation = 0;
     let state = WireState::Alive;
     let left = false;
     let pruned = false;
     let down_ms = 0;
-    Row { who: who(number), incarnation, state, left, pruned, down_ms, card: Some(card) }
+    Row { identity: test_identity(number), incarnation, state, left, pruned, down_ms, meta: Some(meta) }
 }
 
 /// What a push/pull costs.
@@ -59,33 +59,34 @@ impl Cost {
 /// An agent that joined a cluster of `count` members, and the cost of that.
 fn joined(count: u32) -> (Gossip, Cost) {
     let config = GossipConfig::lan("dc1", [0; 12]);
-    let mut gossip = Gossip::new(config, who(0), "new".into(), BTreeMap::new(), Rng::new(1), NOW).expect("no key");
-    gossip.join(NOW, vec![who(1).address], 1);
+    let mut gossip =
+        Gossip::new(config, test_identity(0), "new".into(), BTreeMap::new(), Rng::new(1), NOW).expect("no key");
+    gossip.join(NOW, vec![identity(1).address], 1);
     let asked = gossip.outputs().into_iter().find_map(|output| match output {
         Output::Dial { dial, body, .. } => Some((dial, body)),
         _ => None,
     });
     let (dial, body) = asked.expect("a join dials");
     let payload = gossip.seal.open(Kind::Request, &body).expect("our own request");
-    let number = wire::read::<Numbered<Ask>>(&payload).expect("our own request").number;
-    let sync = Sync {
+    let number = wire::read::<Numbered<Request>>(&payload).expect("our own request").number;
+    let state = PushPull {
         datacenter: "dc1".to_owned(),
         label: String::new(),
-        from: who(1),
+        from: test_identity(1),
         rows: (1..=count).map(row).collect(),
         event_clock: 0,
         events: Vec::new(),
     };
-    let answer = wire::write(&Numbered { number, content: Reply::State(sync) });
-    let answer = Bytes::from(gossip.seal.close(Kind::Answer, &answer));
-    LOOKS.set(0);
+    let answer = wire::write(&Numbered { number, content: Response::State(state) });
+    let answer = Bytes::from(gossip.seal.wrap(Kind::Response, &answer));
+    LOOKUPS.set(0);
     let mut cost = Cost::default();
     gossip.answered(NOW, dial, Ok(answer));
     while !cost.count(&mut gossip) {
         let due = gossip.deadline().expect("the next slice");
         gossip.timer(due);
     }
-    cost.looks = LOOKS.get();
+    cost.looks = LOOKUPS.get();
     (gossip, cost)
 }
 
@@ -103,12 +104,12 @@ fn joining_a_large_cluster_costs_each_member_the_same() {
 fn a_push_pull_without_news_changes_nothing() {
     let (mut gossip, _) = joined(4000);
     let again = gossip.state(NOW);
-    LOOKS.set(0);
+    LOOKUPS.set(0);
     gossip.outputs();
     gossip.merge(NOW, again, None);
     gossip.flush(NOW);
     let changes = gossip.outputs().into_iter().filter(|output| matches!(output, Output::Changed | Output::Event(_)));
-    assert_eq!((LOOKS.get(), changes.count()), (0, 0));
+    assert_eq!((LOOKUPS.get(), changes.count()), (0, 0));
 }
 
 #[test]
@@ -138,12 +139,12 @@ fn a_large_cluster_is_probed_by_samples() {
 #[test]
 fn a_newcomer_does_not_gossip_the_list_that_it_was_given() {
     let (mut gossip, _) = joined(200);
-    let mut cards = 0;
-    gossip.queue.fill(|_| {
-        cards += 1;
+    let mut metas = 0;
+    gossip.broadcasts.fill(|_| {
+        metas += 1;
         true
     });
-    assert_eq!(cards, 1, "only that of the member which let it in");
+    assert_eq!(metas, 1, "only that of the member which let it in");
 }
 
 #[test]
@@ -151,7 +152,7 @@ fn changes_of_clients_share_a_report_and_those_of_servers_do_not_wait() {
     let (mut gossip, _) = joined(500);
     let mut change = |number, role: &str| {
         let tags = Arc::new(BTreeMap::from([("role".to_owned(), role.to_owned())]));
-        gossip.take_card(NOW, &Card { version: 2, tags, ..row(number).card.expect("a card") }, false);
+        gossip.handle_meta(NOW, &NodeMeta { version: 2, tags, ..row(number).meta.expect("a card") }, false);
         gossip.flush(NOW);
         gossip.outputs().contains(&Output::Changed)
     };
@@ -162,12 +163,13 @@ fn changes_of_clients_share_a_report_and_those_of_servers_do_not_wait() {
 
 #[test]
 fn only_known_cards_are_skipped_in_a_packet() {
-    let card = |version| Item::Card(Card { version, ..row(1).card.expect("a card") });
-    let ping = Item::Ping { nonce: 1, target: who(1).id };
+    let meta = |version| Item::NodeMeta(NodeMeta { version, ..row(1).meta.expect("a card") });
+    let ping = Item::Ping { nonce: 1, target: test_identity(1).id };
     let mut payload = vec![0, 0];
-    for item in [&card(1), &card(2), &ping] {
+    for item in [&meta(1), &meta(2), &ping] {
         assert!(wire::append(&mut payload, &wire::write(item), 1400));
     }
-    let (_, items) = wire::split(&payload, |id, age| (id, age) == (who(1).id, (1, 1))).expect("a whole packet");
-    assert_eq!(items, [card(2), ping]);
+    let (_, items) =
+        wire::split(&payload, |id, revision| (id, revision) == (test_identity(1).id, (1, 1))).expect("a whole packet");
+    assert_eq!(items, [meta(2), ping]);
 }

@@ -40,7 +40,7 @@ fn a_difference_among_the_dead_is_still_repaired() {
     world.with(address(3), |gossip| gossip.leave(now));
     world.run(20);
     let now = world.now;
-    world.with(address(1), |gossip| gossip.forget(now, vec![id(3)]));
+    world.with(address(1), |gossip| gossip.remove_members(now, vec![id(3)]));
     world.run(40);
     assert_eq!(world.status(1, 3), Some(MemberStatus::Left));
 }

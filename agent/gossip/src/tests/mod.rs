@@ -31,7 +31,7 @@ fn nine_join_and_know_each_other_with_tags() {
 
 /// Median of the time from a kill to the Failed event at each of the others.
 fn detection(n: u16, kills: u64) -> Vec<Duration> {
-    let mut times = Vec::new();
+    let mut transmits = Vec::new();
     for seed in 0..kills {
         let mut world = World::cluster(seed, n);
         world.run_ms(3000 + seed * 370 % 1000);
@@ -42,18 +42,18 @@ fn detection(n: u16, kills: u64) -> Vec<Duration> {
         let failures = world.failures();
         assert_eq!(failures.len(), usize::from(n) - 1, "seed {seed}: {failures:?}");
         assert!(failures.iter().all(|(_, _, failed)| *failed == name(n)));
-        times.extend(failures.iter().map(|(when, _, _)| when.since(at)));
+        transmits.extend(failures.iter().map(|(when, _, _)| when.since(at)));
     }
-    times.sort_unstable();
-    times
+    transmits.sort_unstable();
+    transmits
 }
 
 #[test]
 fn a_killed_agent_is_failed_within_four_and_a_half_seconds() {
     for n in [2, 4, 5, 7, 9] {
-        let times = detection(n, 60);
-        let median = times[times.len() / 2];
-        let worst = times[times.len() - 1];
+        let transmits = detection(n, 60);
+        let median = transmits[transmits.len() / 2];
+        let worst = transmits[transmits.len() - 1];
         eprintln!("{n} members: median {median:?}, worst {worst:?}");
         if n > 2 {
             assert!(median <= Duration::from_millis(4500), "{n} members: median {median:?}");

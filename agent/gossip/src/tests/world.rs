@@ -12,7 +12,7 @@ use uuid::Uuid;
 enum Arrival {
     Packet { to: SocketAddr, from: SocketAddr, bytes: Bytes },
     Request { to: SocketAddr, from: SocketAddr, process: u64, dial: u64, body: Bytes },
-    Answer { to: SocketAddr, process: u64, dial: u64, result: Result<Bytes, DialError> },
+    Response { to: SocketAddr, process: u64, dial: u64, result: Result<Bytes, DialError> },
 }
 
 /// Which inbound traffic a firewall drops; each level includes those before it.
@@ -167,7 +167,7 @@ impl World {
                     let cut = !self.tcp || self.cuts.contains(&(at, to)) || self.cuts.contains(&(to, at));
                     let error = if self.refuses_tcp { DialError::Refused } else { DialError::Unreachable };
                     self.deliver(if cut {
-                        Arrival::Answer { to: at, process: number, dial, result: Err(error) }
+                        Arrival::Response { to: at, process: number, dial, result: Err(error) }
                     } else {
                         Arrival::Request { to, from: at, process: number, dial, body }
                     });
@@ -188,7 +188,7 @@ impl World {
         let (to, kind) = match &arrival {
             Arrival::Packet { to, .. } => (to, Blocked::Datagrams),
             Arrival::Request { to, .. } => (to, Blocked::Streams),
-            Arrival::Answer { to, .. } => (to, Blocked::Everything),
+            Arrival::Response { to, .. } => (to, Blocked::Everything),
         };
         // Without the second packet of the handshake, not even a request gets out.
         let isolated = |at| self.firewalls.get(at) == Some(&Blocked::Everything);
@@ -209,9 +209,9 @@ impl World {
                     None => Err(DialError::Refused),
                 };
                 self.carry(to);
-                self.deliver(Arrival::Answer { to: from, process, dial, result });
+                self.deliver(Arrival::Response { to: from, process, dial, result });
             }
-            Arrival::Answer { to, process, dial, result } => {
+            Arrival::Response { to, process, dial, result } => {
                 if let Some(asker) = self.processes.get_mut(&to).filter(|asker| asker.number == process) {
                     asker.gossip.answered(now, dial, result);
                     self.carry(to);

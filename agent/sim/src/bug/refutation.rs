@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use foca::{Member, Message};
-use lictor_gossip::identity::Swim;
+use lictor_gossip::identity::SwimMessage;
 use lictor_gossip::seal::HEADER;
-use lictor_gossip::wire::{self, Ask, Numbered, Reply, Sync};
+use lictor_gossip::wire::{self, Numbered, PushPull, Request, Response};
 
 /// The changed packet; `None` when it is lost.
 pub(super) fn packet(bytes: Bytes) -> Option<Bytes> {
@@ -25,7 +25,7 @@ fn doctored(bytes: &[u8]) -> Option<Doctored> {
     let (envelope, payload) = bytes.split_at_checked(HEADER)?;
     let (length, rest) = payload.split_first_chunk::<2>()?;
     let (swim, items) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-    let mut swim = Swim::read(swim).ok()?;
+    let mut swim = SwimMessage::read(swim).ok()?;
     // If a member's refutations were delivered but ignored, each would cause a new suspicion, and so ever more
     // messages.
     if swim.header.src_incarnation > 0 && swim.header.message == Message::Gossip {
@@ -45,26 +45,28 @@ pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
     let (envelope, payload) = bytes.split_at_checked(HEADER)?;
     // The second byte of the envelope distinguishes them; one is never read as the other.
     let payload = if envelope[1] == 1 {
-        let mut numbered = wire::read::<Numbered<Ask>>(payload)?;
+        let mut numbered = wire::read::<Numbered<Request>>(payload)?;
         match &mut numbered.content {
-            Ask::Join { sync, .. } | Ask::Sync { sync, .. } | Ask::Heir { sync, .. } => flatten(sync),
-            Ask::Ping { .. } | Ask::Keys { .. } | Ask::Link(_) => {}
+            Request::Join { state, .. } | Request::PushPull { state, .. } | Request::PushPullByName { state, .. } => {
+                flatten(state)
+            }
+            Request::Ping { .. } | Request::Keys { .. } | Request::Link(_) => {}
         }
         wire::write(&numbered)
     } else {
-        let mut numbered = wire::read::<Numbered<Reply>>(payload)?;
+        let mut numbered = wire::read::<Numbered<Response>>(payload)?;
         match &mut numbered.content {
-            Reply::State(sync) => flatten(sync),
-            Reply::Pong { incarnation, .. } => *incarnation = 0,
-            Reply::Wait | Reply::Refused(_) | Reply::Keys(_) => {}
+            Response::State(state) => flatten(state),
+            Response::Pong { incarnation, .. } => *incarnation = 0,
+            Response::Wait | Response::Refused(_) | Response::Keys(_) => {}
         }
         wire::write(&numbered)
     };
     Some([envelope, &payload].concat().into())
 }
 
-fn flatten(sync: &mut Sync) {
-    for row in &mut sync.rows {
+fn flatten(state: &mut PushPull) {
+    for row in &mut state.rows {
         row.incarnation = 0;
     }
 }
