@@ -54,7 +54,7 @@ impl Gossip {
         }
         let from = self.rng.below(self.table.live_count() as u64) as usize;
         let in_turn = self.table.live().skip(from).chain(self.table.live().take(from));
-        let found = in_turn.map(Entry::update).find(|update| !self.is_probed(update.id().id));
+        let found = in_turn.map(Entry::to_update).find(|update| !self.is_probed(update.id().id));
         if let Some(update) = found {
             self.probed.push(*update.id());
             self.apply_to_foca(now, update);

@@ -168,7 +168,7 @@ mod tests {
         for a in 0..nodes {
             for b in 0..a {
                 let estimate = all[a].coordinate().distance(&all[b].coordinate());
-                errors.apply_force((estimate - truth(a, b)).abs() / truth(a, b));
+                errors.push((estimate - truth(a, b)).abs() / truth(a, b));
             }
         }
         errors.sort_unstable_by(f64::total_cmp);

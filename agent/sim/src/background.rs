@@ -68,7 +68,9 @@ impl World {
 
 async fn run(desk: &Desk, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<Vec<u8>>>) {
     match task {
-        Task::Join => drop(lictor_api::tasks::join::run(desk, peers, || {}).await),
+        Task::Join => {
+            let _ = lictor_api::tasks::join::run(desk, peers, || {}).await;
+        }
         Task::Registration => registration::run(desk, &desk.dependencies).await,
         Task::Dependencies => dependencies::run(desk, &desk.dependencies).await,
         Task::Conditions => conditions::run(desk, desk.state.conditions(), async || Vec::new()).await,

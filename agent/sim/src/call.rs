@@ -17,7 +17,7 @@ pub(super) enum Message {
     Evaluated(Box<Evaluated>),
 }
 
-/// Simulated catalogs are small, so half of the processes treat every result with rows as large.
+/// Simulated catalogs are small, so half of the processes treat every non-empty result as large, to cover that path.
 pub(super) const fn thresholds(coin: u8) -> Thresholds {
     if coin.is_multiple_of(2) { Thresholds::DEFAULT } else { Thresholds { large: 1, block_rows: 1 } }
 }

@@ -43,7 +43,7 @@ pub(super) enum ProbeResult {
     Token { token: Token, target: &'static str, status: u16 },
 }
 
-/// Since when an agent has been in good conditions without interruption.
+/// Since when each of these conditions has held for an agent without interruption.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conditions {
     /// It can send requests to a leader.
@@ -77,15 +77,14 @@ pub(super) struct Discovery {
 
 impl Discovery {
     pub(super) fn new(seed: u64) -> Self {
-        let (states, probes, watchers, longest_absence, absent_since, conditions) = Default::default();
         let rng = Rng::new(seed ^ 0xd15c_0e41);
         Self {
-            states,
-            probes,
-            watchers,
-            longest_absence,
-            absent_since,
-            conditions,
+            states: BTreeMap::new(),
+            probes: Vec::new(),
+            watchers: Watchers::default(),
+            longest_absence: Absence::default(),
+            absent_since: BTreeMap::new(),
+            conditions: BTreeMap::new(),
             last_restore: None,
             next_tick: None,
             rng,

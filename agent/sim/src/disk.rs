@@ -31,7 +31,8 @@ struct Image {
     database: File,
     segments: BTreeMap<u64, File>,
     watermark: Vec<u8>,
-    /// What each number stood for when the directory was last synced, if that has changed since.
+    /// For each segment that was created or removed since the last sync of the directory, the file that a crash may
+    /// bring back.
     unsynced_names: BTreeMap<u64, Option<File>>,
     /// Rises with each crash; processes that mounted the disk before get only errors.
     life: u64,
@@ -150,7 +151,9 @@ impl ByteDisk {
                 image.segments.extend(former.map(|file| (number, file)));
             }
         }
-        image.files().for_each(|file| file.crash(rng));
+        for file in image.files() {
+            file.crash(rng);
+        }
     }
 
     /// Damages the medium while it is not written: one bit of a random sector flips, or the whole sector becomes zeros.

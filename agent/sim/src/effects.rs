@@ -84,7 +84,9 @@ impl World {
             Effect::KeepHistory(history) => self.keep_history(node, history),
             Effect::KeepHold(level) => self.nodes[node].hold = level,
             Effect::Store(job) => {
-                job.writes.iter().for_each(|write| self.logs.write(node, write));
+                for write in &job.writes {
+                    self.logs.write(node, write);
+                }
                 self.store(node, job);
             }
             Effect::Probe { run, probe } => {
@@ -94,7 +96,7 @@ impl World {
             }
             // The outcome arrives anyway, as it may from a real prober; the agent knows that the run was cancelled.
             Effect::StopProbe { run: _ } => {}
-            // Storms have no keys.
+            // Simulation runs use no gossip keys, and these effects change nothing that is simulated.
             Effect::Told { after: _ } | Effect::KeepKeys(_) | Effect::MarkDuplicate(_) => {}
             Effect::Retire(store) => drop(store),
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),
@@ -147,7 +149,7 @@ impl World {
         match open.filter(|target| !self.firewalled.contains(target)) {
             Some(target) => {
                 self.at_any(self.now + way, target, Happening::Dialled { from: node, life, dial, body });
-                // Has no effect if an answer came earlier: gossip ignores answers to finished dials.
+                // Has no effect if a response came earlier: gossip ignores answers to finished dials.
                 self.dial_answer(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut));
             }
             None => self.dial_answer(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut)),
@@ -162,7 +164,7 @@ impl World {
         self.at_life(self.now + wait, node, life, Happening::Take(Lane::Gossip, Box::new(event)));
     }
 
-    pub(super) fn dialled(&mut self, node: usize, (from, life, dial): (usize, u64, u64), body: Bytes) {
+    pub(super) fn dialled(&mut self, node: usize, from: usize, life: u64, dial: u64, body: Bytes) {
         let Some(process) = self.running(node) else { return };
         let ticket = process.desk.number();
         process.dials.insert(ticket, (from, life, dial));
@@ -264,7 +266,7 @@ impl World {
         self.send_to_server(node, address, Event::Bootstrap { message });
     }
 
-    /// A request whose response nothing waits for.
+    /// Sends a one-way message to a server.
     fn send_to_server(&mut self, node: usize, address: SocketAddr, event: Event) {
         let Some(target) = self.owner(address.ip()) else { return };
         let Some(process) = self.nodes[node].process.as_ref() else { return };
@@ -365,8 +367,12 @@ impl World {
         let records = &mut self.nodes[node].records;
         for write in writes {
             match write {
-                Record::Put { key, content } => drop(records.insert(key.name(), content)),
-                Record::Remove(key) => drop(records.remove(&key.name())),
+                Record::Put { key, content } => {
+                    records.insert(key.name(), content);
+                }
+                Record::Remove(key) => {
+                    records.remove(&key.name());
+                }
             }
         }
         if let Some(ticket) = ticket {
@@ -451,7 +457,7 @@ impl World {
     }
 }
 
-/// A state after its transfer: encoded, sent and decoded.
+/// A snapshot as its receiver gets it: encoded and decoded again.
 fn carried(store: &Store) -> Store {
     let mut restore = Restore::new();
     for chunk in store.chunks() {

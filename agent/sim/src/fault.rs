@@ -1,5 +1,5 @@
-//! The faults of a storm, one function each. Every combination of them can be survived: a log or a voter is lost for
-//! good only while the cluster is healthy, and the next one not before it is healthy again.
+//! The faults of a simulation run, one function each. Every combination is survivable: a log or a voter is permanently
+//! lost only while the cluster is healthy.
 
 mod leader;
 mod restore;
@@ -114,6 +114,7 @@ impl Storm {
         votes == engines && status.members.learners.is_empty() && votes.iter().all(near)
     }
 
+    /// Kills a node or cuts its power, and schedules its restart.
     fn strike_down(&mut self, node: usize, words: &str) {
         let power = self.rng.below(2) == 0;
         let wait = self.a_while();
@@ -130,13 +131,15 @@ fn crash(storm: &mut Storm) -> bool {
     true
 }
 
-/// All clients that wait for an answer of one agent give up at once.
+/// All clients that wait for a response of one agent give up at once.
 fn timeouts(storm: &mut Storm) -> bool {
     let Some(node) = storm.any() else { return false };
     let waits = |(_, op): &(usize, &super::Op)| op.node == node && op.ended.is_none();
     let waiting: Vec<usize> = storm.world.history.iter().enumerate().filter(waits).map(|(op, _)| op).collect();
     storm.note(format!("{} clients of node {node} give up", waiting.len()));
-    waiting.into_iter().for_each(|op| storm.world.give_up(op));
+    for op in waiting {
+        storm.world.give_up(op);
+    }
     true
 }
 
@@ -207,7 +210,7 @@ fn full_disk(storm: &mut Storm) -> bool {
     let servers = storm.machines(true);
     let full = servers.iter().filter(|server| storm.world.nodes[**server].disk.is_full()).count();
     if full * 2 > servers.len() {
-        // Nothing can be written already: a whole storm of that shows nothing more.
+        // Writes already fail, and a whole run in that state would test nothing more.
         return false;
     }
     let Some(server) = storm.any_server() else { return false };

@@ -52,7 +52,9 @@ impl Node {
     }
 
     pub(super) fn wan_pool(&self, facts: &Arc<Facts>, rng: &mut Rng, now: Instant) -> Option<WanPool> {
-        self.datacenter.filter(|_| self.server)?;
+        if self.datacenter.is_none() || !self.server {
+            return None;
+        }
         let me = Identity { id: self.id, counter: self.starts, address: SocketAddr::new(self.ip, WAN_PORT) };
         let config = WanConfig::defaults(&facts.config).gossip([0; 12]);
         let mut pool = WanPool::new(Arc::clone(facts), config, me, rng.split(), now).ok()?;

@@ -77,13 +77,13 @@ pub enum Ended {
     Acked(bool),
     /// The session's id or the sequencer that was requested.
     Given(String),
-    /// A read's value, its `ModifyIndex` and the answer's index.
+    /// A read's value, its `ModifyIndex` and the response's index.
     Found { value: Option<String>, modified: u64, index: u64 },
     /// It certainly did not happen.
     Failed(String),
     /// It may have happened.
     Unknown,
-    /// Any other answer.
+    /// Any other response.
     Replied,
 }
 
@@ -108,15 +108,15 @@ pub struct Seen {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sight {
-    /// It was elected, whether or not it then led.
+    /// It was elected, whether or not it became ready to lead.
     Elected { epoch: u64 },
-    /// It leads, and has applied everything agreed before.
+    /// It leads, and has applied everything committed before.
     Leads { epoch: u64 },
     /// Its state at an index.
     State { applied: Index, hash: u64 },
     /// It belongs to this cluster.
     Cluster(Uuid),
-    /// It showed a lower index than before.
+    /// It published a lower index than before.
     WentBack { from: Index, to: Index },
     /// Its disk filled while it led a healthy cluster, as the first of these operations began.
     LeaderDiskFull { operations: std::ops::RangeInclusive<usize> },

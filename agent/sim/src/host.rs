@@ -1,7 +1,7 @@
-//! The simulated environment of a call: the [`Host`] that `forward` uses.
+//! The simulated host: the [`Host`] that request handlers and background tasks run on.
 //!
-//! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), puts the
-//! results here, and polls again.
+//! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), stores the
+//! responses here, and polls the task again.
 
 use super::node::Process;
 use super::rpc::Request;
@@ -111,16 +111,16 @@ impl Desk {
             State::new(Options::from_debug(&facts.config), &WanConfig::defaults(&facts.config), thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::bridge_tests::Link);
-        let (recent, dependencies, tls, outbox) = Default::default();
+
         Self {
             vantage: Mutex::default(),
             facts,
             speakers,
-            recent,
+            recent: Recent::default(),
             state,
-            dependencies,
-            tls,
-            outbox,
+            dependencies: Dependencies::default(),
+            tls: Mutex::default(),
+            outbox: Outbox::default(),
             turn: Mutex::new(turn),
         }
     }
@@ -136,7 +136,7 @@ impl Desk {
         turn.numbers
     }
 
-    /// Updates what tasks see of the process.
+    /// Copies the process's clock and views before a task is polled.
     pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
         let mut turn = self.turn();
         turn.now = now;
@@ -154,7 +154,9 @@ impl Desk {
     pub(super) fn give(&self, id: u64, given: Given) {
         let mut turn = self.turn();
         turn.given.insert(id, given);
-        turn.wakers.remove(&id).into_iter().for_each(Waker::wake);
+        if let Some(waker) = turn.wakers.remove(&id) {
+            waker.wake();
+        }
     }
 
     /// Sends an event to the agent while its task continues.
@@ -172,6 +174,7 @@ impl Desk {
         std::mem::take(&mut self.turn().asked)
     }
 
+    /// Queues a request for the world, and waits for its response.
     async fn ask(&self, ask: Ask) -> Given {
         let id = self.number();
         self.turn().asked.push((id, ask));

@@ -1,15 +1,16 @@
 //! The simulator: a whole cluster as one value, in one thread, determined by one seed.
 //!
-//! Every node runs the real agent, hub, log store, handlers and background tasks. Simulated is only what lies outside of
-//! them: the network, the disk's bytes, the clocks, randomness, cryptography, and the checked endpoints. Calls take the same path as in the
-//! program, through [`lictor_api::forward`], polled by hand. The rest of the environment of the agent (`runtime/`) is
-//! replicated here, with the same order of events.
+//! Every node runs the real agent, hub, log store, handlers and background tasks. Only their environment is simulated:
+//! the network, the disk's bytes, the clocks, randomness, cryptography, and the endpoints of health checks. Requests
+//! take the same path as in production, through [`lictor_api::forward`], in futures that the simulator polls itself.
+//! The rest of `runtime` is reimplemented here, with the same order of events.
 //!
 //! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed
 //! therefore have the same trace, and the tests check that.
 //!
-//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
-//! [`broken`] then names the invariants that it violated. [`large`] measures the servers' work in clusters of many agents.
+//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] is a simulation run that injects the faults
+//! of a seed, and [`broken`] then lists the invariants that it violated. [`large`] measures the servers' work in
+//! clusters of many agents.
 
 #[cfg(test)]
 mod ageing_tests;

@@ -3,9 +3,9 @@
 //!
 //! A map is linearizable exactly when each of its keys is (Herlihy & Wing's locality), so keys are checked one by one.
 //! For one key this is the search of Wing & Gong (1993) with Lowe's memoization and just-in-time linearization
-//! ("Testing for linearizability", 2017). It goes from answer to answer, and keeps every possible *configuration*: the
-//! value of the register, and which of the pending operations have already taken effect. Only an answer forces an
-//! effect. When an answer leaves no configuration, it is the one that cannot be explained.
+//! ("Testing for linearizability", 2017). It goes from response to response, and keeps every possible *configuration*: the
+//! value of the register, and which of the pending operations have already taken effect. Only a response forces an
+//! effect. When a response leaves no configuration, it is the one that cannot be explained.
 //!
 //! Every value is written once. Therefore a write of unknown outcome whose value was read did happen, before that read
 //! was answered. A write whose value was never read can only explain why a compare-and-set did not match, or, if it is
@@ -36,12 +36,12 @@ pub struct Operation {
     pub action: Action,
 }
 
-/// The request and its answer. No two writes to a key may have the same value.
+/// The request and its response. No two writes to a key may have the same value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Put(String),
     Delete,
-    /// Writes `value` if the register holds `expect` (`None`: nothing). `matched` is `None` if the answer is unknown.
+    /// Writes `value` if the register holds `expect` (`None`: nothing). `matched` is `None` if the response is unknown.
     Cas {
         expect: Option<String>,
         value: String,
@@ -67,7 +67,7 @@ pub enum Violation {
     GaveUp { key: String, at: usize, configurations: usize },
 }
 
-/// The part of one key's history in which an answer cannot be explained.
+/// The part of one key's history in which a response cannot be explained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
     pub key: String,
@@ -119,11 +119,11 @@ fn shown(value: Option<&str>) -> String {
     value.map_or_else(|| "nothing".to_owned(), |value| format!("{value:?}"))
 }
 
-/// Whether some order of these operations explains every answer, with each taking effect at one moment between its
-/// beginning and its answer. The operations may be given in any order; those of equal times count as overlapping.
+/// Whether some order of these operations explains every response, with each taking effect at one moment between its
+/// beginning and its response. The operations may be given in any order; those of equal times count as overlapping.
 ///
 /// # Errors
-/// [`Violation`]: the first answer that cannot be explained, or why the search was given up.
+/// [`Violation`]: the first response that cannot be explained, or why the search was given up.
 pub fn check(history: &[Operation]) -> Result<(), Violation> {
     check_within(history, LOOKED_AT_MAX)
 }
@@ -246,9 +246,13 @@ impl<'a> Register<'a> {
                 kinds.entry((step.needs, makes)).or_default().push(step.begun);
             }
         }
-        kinds.values_mut().for_each(|begun| begun.sort_unstable());
+        for begun in kinds.values_mut() {
+            begun.sort_unstable();
+        }
         let mut names = vec![None; numbers.len() + 2];
-        numbers.iter().for_each(|(name, number)| names[*number as usize] = Some(*name));
+        for (name, number) in &numbers {
+            names[*number as usize] = Some(*name);
+        }
         Ok(Self { history, places, names, steps, kinds: kinds.into_iter().collect(), looked_at: 0, looked_at_max })
     }
 
@@ -297,7 +301,9 @@ impl<'a> Register<'a> {
         let mut left: Vec<(Configuration, Spent)> = before.into_each().collect();
         while let Some((configuration, spent)) = left.pop() {
             self.looked_at += 1;
-            if let (true, Some(step)) = (self.looked_at > self.looked_at_max, under_way[slot]) {
+            if self.looked_at > self.looked_at_max
+                && let Some(step) = under_way[slot]
+            {
                 return Err(self.give_up(step));
             }
             let configuration = configuration.and_all_that_fits(under_way);
@@ -383,7 +389,7 @@ impl<'a> Register<'a> {
     }
 }
 
-/// Numbers for the values that an answer or a condition names.
+/// Numbers for the values that a response or a condition names.
 fn number_values<'a>(history: &'a [Operation], places: &[usize]) -> Result<BTreeMap<&'a str, Value>, Violation> {
     let mut written = BTreeSet::new();
     let mut numbers = BTreeMap::new();
@@ -405,7 +411,7 @@ fn number_values<'a>(history: &'a [Operation], places: &[usize]) -> Result<BTree
     Ok(numbers)
 }
 
-/// `None` for a read without an answer, which gives no information.
+/// `None` for a read without a response, which gives no information.
 fn step(at: usize, operation: &Operation, number: impl Fn(&Option<String>) -> Value) -> Option<Step> {
     let written = |value: &String| Some(number(&Some(value.clone())));
     let mut ended = operation.ended;

@@ -1,4 +1,4 @@
-//! Clients that lock keys during a storm: sessions of all kinds, locks that are acquired and released, and writes with
+//! Clients that lock keys during a simulation run: sessions of all kinds, locks that are acquired and released, and writes with
 //! current and old sequencers.
 
 use super::client::call;

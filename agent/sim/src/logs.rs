@@ -1,4 +1,4 @@
-//! The content of every server's log, taken from its writes to disk, and the agreed entries: the data that the log's
+//! The content of every server's log, taken from its writes to disk, and the committed entries: the data that the log's
 //! invariants check.
 //!
 //! This only observes effects. The *chain* of a log at an index is a hash of all records up to there, so two logs are
@@ -24,19 +24,19 @@ pub struct Position {
     pub chain: u64,
 }
 
-/// An elected server, with the newest agreed position and the content of its log there.
+/// An elected server, with the newest committed position and the content of its log there.
 #[derive(Clone, Copy, Debug)]
 pub struct Election {
     pub node: usize,
     pub epoch: u64,
-    /// The newest position that was agreed in an earlier epoch.
+    /// The newest position that was committed in an earlier epoch.
     pub agreed: Option<Position>,
-    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was agreed before
+    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was committed before
     /// it was compacted.
     pub held: Option<Position>,
 }
 
-/// An agreed command.
+/// A committed command.
 #[derive(Clone, Debug)]
 pub struct Agreed {
     pub index: u64,
@@ -99,7 +99,9 @@ impl Logs {
     pub(super) fn write(&mut self, node: usize, write: &Write) {
         match write {
             Write::Append(records) => self.append(node, records),
-            Write::Truncate(from) => drop(self.of.entry(node).or_default().records.split_off(from)),
+            Write::Truncate(from) => {
+                self.of.entry(node).or_default().records.split_off(from);
+            }
             Write::Install(snapshot) => {
                 let base = self.base(snapshot.index.0);
                 self.of.insert(node, Log { base, records: BTreeMap::new() });

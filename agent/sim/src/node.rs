@@ -42,11 +42,11 @@ const EPOCH_MS: u64 = 1_700_000_000_000;
 /// As `runtime/src/assemble.rs`.
 const STORE_CACHE: usize = 1 << 20;
 
-/// What all nodes have in common; reading it takes longer than starting a node.
+/// The configuration that all nodes share. It is parsed once, since that takes longer than starting a node.
 static CONFIG: LazyLock<Resolved> =
     LazyLock::new(|| config::of("data_dir = \"/\" bind_addr = \"127.0.0.1\" connect { enabled = false }"));
 
-/// The true date at this time of the world.
+/// The true wall-clock time at this simulated time.
 pub(super) const fn unix_ms(global: u64) -> u64 {
     EPOCH_MS + global / 1_000_000
 }
@@ -79,26 +79,26 @@ pub struct Node {
     pub process: Option<Process>,
     /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
     pub(super) varies_dns: bool,
-    /// Its number, in a world with several.
+    /// The number of its datacenter, if the world has several.
     pub(super) datacenter: Option<usize>,
     /// The number of its `primary_datacenter`.
     pub(super) primary: usize,
     /// As `peers`, in other datacenters.
     pub(super) wan_peers: Vec<lictor_gossip::Member>,
-    /// How far its date is ahead.
+    /// How far its wall clock is ahead.
     pub(super) date_error_ms: i64,
     pub(super) reconnect_timeout: Duration,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,
     /// Stored with `peers`.
     pub(super) history: ClusterHistory,
-    /// The feature level that it holds.
+    /// The feature level that an operator has pinned it to.
     pub(super) hold: Option<u32>,
     /// The feature level that it announces, if it stands for an earlier release.
     pub(super) level: Option<u32>,
     /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
     pub(super) retry_join: Option<Vec<String>>,
-    /// When it has looked these up.
+    /// The times of its `retry_join` attempts.
     pub(super) join_rounds: Vec<u64>,
     pub(super) bug: Option<Bug>,
     pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
@@ -232,7 +232,9 @@ impl Node {
             name: self.name.clone(),
         };
         let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
-        self.wan_pool(&facts, &mut rng, now).into_iter().for_each(|pool| agent.set_wan(pool, now));
+        if let Some(pool) = self.wan_pool(&facts, &mut rng, now) {
+            agent.set_wan(pool, now);
+        }
         let view = Arc::new(View::default());
         let thresholds = call::thresholds(seed[0]);
         let desk = Arc::new(Desk::new(Arc::clone(&facts), thresholds, rng));

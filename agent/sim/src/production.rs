@@ -108,7 +108,9 @@ impl World {
 
     pub(super) fn start_production(&mut self) {
         self.production = true;
-        (0..self.nodes.len()).for_each(|node| self.start(node));
+        for node in 0..self.nodes.len() {
+            self.start(node);
+        }
         self.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
         for (name, _) in SERVICES {
             self.create(

@@ -27,7 +27,7 @@ pub(super) enum Request {
     Certificate(AskedCertificate),
 }
 
-/// An agent that waits for an answer: its process, and the number of its request.
+/// The sender of a request: its node, its process, and the request's ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Asker {
     pub(super) node: usize,
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// Sends a request. Its answer or an error arrives within `timeout` ns.
+    /// Sends a request. Its response or an error arrives within `timeout` ns.
     pub(super) fn request(&mut self, node: usize, id: u64, to: SocketAddr, request: Request, timeout: u64) {
         let target = self.owner(to.ip());
         let way = self.way(node, target) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// What the header of a response does.
+    /// Passes on the server's leader, as the header of a real response does.
     fn report_leader(&self, server: usize, client: usize) {
         let address = self.nodes[server].rpc_address();
         if let Some((server, client)) = self.process(server).zip(self.process(client)) {

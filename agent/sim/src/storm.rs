@@ -1,4 +1,5 @@
-//! A storm: random faults while clients work, then a calm, in which the cluster must recover.
+//! A simulation run has two phases: random faults are injected while clients send requests, then the faults end and the
+//! cluster must recover.
 
 use super::bug::Bug;
 use super::fault::FAULTS;
@@ -15,7 +16,7 @@ use lictor_gossip::MemberStatus;
 use std::collections::BTreeMap;
 
 const KEYS: u64 = 12;
-/// Longest and shortest duration of the calm, in ns. It ends when everything has recovered.
+/// Longest and shortest duration of the recovery phase, in ns. It ends when the cluster has converged.
 const CALM_MAX: u64 = 180 * SECOND;
 const CALM: u64 = 35 * SECOND;
 /// Maximum time until a fault restarts what it stopped, in ns.
@@ -25,7 +26,7 @@ const LOG_BYTES_MAX: usize = 8 << 10;
 /// Maximum time to install a snapshot, in ns: as long as for a large one on a busy disk.
 const INSTALL_TIME: u64 = 5 * SECOND;
 
-/// The parameters of a storm.
+/// The parameters of a simulation run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub algorithm: Algorithm,
@@ -49,7 +50,7 @@ impl Plan {
         Self { algorithm, seed, servers, clients: usize::try_from(clients).unwrap_or(1), rage: 40 * SECOND, bug: None }
     }
 
-    /// Runs the whole storm.
+    /// Runs the whole simulation run.
     pub fn run(self) -> Storm {
         let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);
@@ -57,7 +58,8 @@ impl Plan {
         let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
         let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
         let setup = Setup { bug: self.bug, consensus, session_ttl_exact, ..setup };
-        // Four seeds of seven, a period that is independent of the other choices here.
+        // Four seeds of seven use ACLs and certificates. The modulus is coprime to the others here, so all combinations
+        // occur.
         let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
@@ -95,15 +97,15 @@ pub(super) struct Rot {
     pub(super) emptied: Option<u64>,
 }
 
-/// A storm that has run, with its final state.
+/// A finished simulation run, with its final state.
 pub struct Storm {
     pub seed: u64,
     pub world: World,
-    /// All faults, in words.
+    /// A timestamped description of each injected fault.
     pub plan: Vec<String>,
     /// Number of faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// When the calm began, in ns.
+    /// When the recovery phase began, in ns.
     pub calm: u64,
     pub death: Option<Death>,
     pub(super) rng: Rng,
@@ -126,7 +128,7 @@ impl Storm {
         Self { seed, world, plan, faults, calm: 0, death: None, rng, lockers, rotten: Vec::new(), sent_away, moves: 0 }
     }
 
-    /// A storm from a prepared `world`, whose faults are described in `plan` and are over now.
+    /// Runs only the recovery phase, for `calm` ns, on a `world` whose faults are described in `plan`.
     pub fn over(seed: u64, world: World, plan: Vec<String>, calm: u64) -> Self {
         let mut storm = Self::new(seed, world, plan);
         storm.clear_up();
@@ -145,6 +147,7 @@ impl Storm {
         self.rotten.iter().any(|rot| rot.node == seen.node && when(rot))
     }
 
+    /// Records a fault in the trace and in the run's description.
     pub(super) fn note(&mut self, words: String) {
         self.world.trace.text(&words);
         self.plan.push(format!("{:>8.3} s  {words}", self.world.now as f64 / SECOND as f64));
@@ -160,6 +163,7 @@ impl Storm {
         self.world.put_as("web", node, "/v1/agent/service/register", &body);
     }
 
+    /// The fault phase: client operations every few ms, and a fault every few seconds.
     fn rage(&mut self, span: u64) {
         let end = self.world.now + span;
         let mut next_fault = self.world.now + self.rng.below(2 * SECOND);
@@ -178,6 +182,7 @@ impl Storm {
         }
     }
 
+    /// Injects one fault, chosen by weight. If it is impossible now, heals the cluster instead.
     fn fault(&mut self) {
         let mut drawn = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
         for fault in FAULTS {
@@ -218,7 +223,7 @@ impl Storm {
         };
     }
 
-    /// The `ModifyIndex` in the last answer about this key; 0 if there was none, or no value.
+    /// The `ModifyIndex` in the last response about this key; 0 if there was none, or no value.
     fn learnt(&self, key: &str) -> u64 {
         let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
             (Kind::Get { key: theirs, .. }, Some((_, Ended::Found { modified, .. }))) if theirs == key => {
@@ -279,6 +284,7 @@ impl Storm {
         }
     }
 
+    /// The recovery phase: ends all faults, waits for convergence, tests failure detection, and reads all keys.
     fn calm_down(&mut self) {
         self.clear_up();
         self.world.run(5 * SECOND);
@@ -307,7 +313,7 @@ impl Storm {
         }
     }
 
-    /// Waits until the cluster has reached the state that the calm must bring.
+    /// Runs until the cluster has converged, for at most `timeout` ns. Returns whether it has.
     fn settle(&mut self, most: u64) -> bool {
         let end = self.world.now + most;
         while !invariant::settled(self) {
@@ -321,7 +327,7 @@ impl Storm {
         true
     }
 
-    /// Lets one node of the healthy cluster die, and brings it back.
+    /// Crashes one node of the healthy cluster, measures how long detection takes, and restarts it.
     fn lose_one(&mut self) {
         // Wait until all restarts scheduled by the last faults are done, so that none of them restarts the node.
         self.world.run_to(self.calm + STARTED_BY);

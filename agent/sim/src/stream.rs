@@ -84,7 +84,9 @@ impl Drop for StreamEnd {
 
 impl Duplex<Vec<views::Request>, (Update, Store)> for StreamEnd {
     async fn send(&mut self, requests: Vec<views::Request>) -> Result<(), Failed> {
-        requests.iter().for_each(|request| self.write(Ok(rpc::encode(request))));
+        for request in &requests {
+            self.write(Ok(rpc::encode(request)));
+        }
         Ok(())
     }
 
@@ -133,7 +135,9 @@ impl World {
             return self.at(self.now + RESEND, node, Happening::Frame { from, pipe });
         }
         lock(&pipe).arrived += 1;
-        lock(&pipe).receiver.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = lock(&pipe).receiver.take() {
+            waker.wake();
+        }
         self.poll_woken(node);
     }
 }

@@ -1,4 +1,4 @@
-//! Tasks: the functions of `forward`, polled by hand, and the requests that they wait for.
+//! A minimal executor: it polls the futures of handlers and background tasks, and carries out their requests.
 
 use super::bug;
 use super::call::Message;
@@ -26,7 +26,7 @@ use std::time::Duration;
 /// As `runtime/src/net/join.rs`.
 const JOIN_ADDRESSES_MAX: usize = 64;
 
-/// For which caller a task works.
+/// On whose behalf a task runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// The client of the operation with this number.
@@ -79,13 +79,13 @@ pub(super) struct Asked {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Awaited {
-    /// An answer of the agent.
+    /// A response of the agent.
     Agent,
     /// The view reaches this index.
     Index(Index),
     Hub,
     Pause,
-    /// An answer of another node, from the process that ran when the request was sent.
+    /// A response of another node, from the process that ran when the request was sent.
     Remote {
         to: usize,
         life: u64,
@@ -229,7 +229,7 @@ impl World {
         self.at(when, node, Happening::Due { id });
     }
 
-    /// Handles a request whose time is over without a result.
+    /// Fails a request whose deadline has passed.
     pub(super) fn due(&mut self, node: usize, id: u64) {
         let Some(asked) = self.running(node).and_then(|process| process.asks.get(&id)) else { return };
         let given = match asked.awaited {

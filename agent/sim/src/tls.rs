@@ -1,4 +1,5 @@
-//! Certificates without cryptography, which would not be deterministic: one names its root and its expiry.
+//! Fake certificates, because real cryptography is not deterministic. Each names only its root, its expiry and its
+//! identity.
 
 use super::federation;
 use super::host::{Desk, decoded};
@@ -175,7 +176,9 @@ impl World {
         if let Some(process) = self.process(agent).filter(|_| !trusted) {
             let mut tls = lock(&process.desk.tls);
             tls.rejected = true;
-            tls.renewal.take().into_iter().for_each(Waker::wake);
+            if let Some(waker) = tls.renewal.take() {
+                waker.wake();
+            }
         }
         trusted
     }

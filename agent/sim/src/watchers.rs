@@ -80,7 +80,9 @@ async fn watch(desk: &Desk, target: &str, result: &Mutex<Instances>) {
     loop {
         desk.pause(cursor.delay(), desk.leadership()).await;
         let mut request = read.clone();
-        cursor.index().into_iter().for_each(|index| request.params.push("index", index.to_string()));
+        if let Some(index) = cursor.index() {
+            request.params.push("index", index.to_string());
+        }
         let (reply, _) = serve(desk, &request).await;
         if let Some(Source::Watch(subscription)) = reply.stream {
             read = subscription.watches[0].read.clone();
@@ -108,8 +110,12 @@ fn apply(events: &str, result: &mut Instances) {
         let data: Value = serde_json::from_str(data).expect("JSON");
         match data["Key"].as_str() {
             None => *result = instances(&data["Rows"]),
-            Some(key) if data["Row"].is_null() => _ = result.remove(key),
-            Some(key) => _ = result.insert(key.to_owned()),
+            Some(key) if data["Row"].is_null() => {
+                result.remove(key);
+            }
+            Some(key) => {
+                result.insert(key.to_owned());
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The world: its time, the queue of events, and the turns of every node.
+//! The simulated cluster: its clock, its queue of events, and the turns of each node's agent.
 
 use super::bug::{self, Bug};
 use super::call::Message;
@@ -68,6 +68,7 @@ impl Setup {
 
 /// An event in the simulated world, for one node.
 pub(super) enum Happening {
+    /// An event reaches the agent's mailbox.
     Take(Lane, Box<Event>),
     /// The agent's thread checks its mailbox and its clock.
     Turn,
@@ -77,15 +78,17 @@ pub(super) enum Happening {
     Files(Option<lictor_local::Ticket>, Vec<lictor_local::Write>),
     Hub(Message),
     HubTimer,
+    /// A request arrives at the server port.
     Asked {
         asker: Asker,
         request: Request,
     },
+    /// The response to a request arrives, or its failure.
     Answered {
         id: u64,
         answer: Result<Bytes, Failed>,
     },
-    /// An answer that was delayed by a partition.
+    /// A response that was delayed by a partition.
     Respond {
         asker: Asker,
         response: Result<Bytes, Failed>,
@@ -107,10 +110,11 @@ pub(super) enum Happening {
         id: u64,
         request: Request,
     },
-    /// The time for a task's request is over.
+    /// The deadline of a task's request has passed.
     Due {
         id: u64,
     },
+    /// A gossip request arrives over TCP.
     Dialled {
         from: usize,
         life: u64,
@@ -154,7 +158,9 @@ pub struct World {
     pub(super) firewalled: BTreeSet<usize>,
     /// The name server.
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
+    /// Breaks ties between events of the same time, so that they run in the order in which they were scheduled.
     seq: u64,
+    /// By time and sequence number: the node, its `life` (0 for any process), and the event.
     queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
     pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
     /// Number of published views.
@@ -206,6 +212,7 @@ impl World {
         world
     }
 
+    /// Schedules an event for the node's current process. It is dropped if that process ends first.
     pub(super) fn at(&mut self, when: u64, node: usize, what: Happening) {
         let life = self.nodes[node].life;
         self.seq += 1;
@@ -251,6 +258,7 @@ impl World {
             if life != 0 && at.life != life {
                 continue;
             }
+            // A paused process loses nothing: its events wait until it resumes.
             if at.paused_until > self.now {
                 let resume = at.paused_until;
                 self.at_life(resume, node, life, what);
@@ -302,7 +310,7 @@ impl World {
             Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
             Happening::Timeout { id } => self.time_out(node, id),
             Happening::Due { id } => self.due(node, id),
-            Happening::Dialled { from, life, dial, body } => self.dialled(node, (from, life, dial), body),
+            Happening::Dialled { from, life, dial, body } => self.dialled(node, from, life, dial, body),
             Happening::Frame { from, pipe } => self.frame(node, from, pipe),
             Happening::Rest(peer) => self.rested(node, peer),
         }
@@ -415,7 +423,9 @@ impl World {
         // Dropped only now: a log store that is closed normally writes and syncs once more.
         drop(process);
         // The kernel closes the streams of a killed process.
-        outbox.iter().for_each(|outbox| self.send_frames(node, outbox));
+        if let Some(outbox) = outbox {
+            self.send_frames(node, &outbox);
+        }
         self.nodes[node].paused_until = 0;
     }
 
@@ -506,6 +516,7 @@ impl World {
         leading.max().map(|(_, at)| at)
     }
 
+    /// Handles an agent that exits by itself.
     pub(super) fn ended(&mut self, node: usize, why: String) {
         self.see(node, Sight::Ended(why));
         self.stop_tasks(node);
@@ -570,6 +581,7 @@ fn first_owner(ip: IpAddr) -> Option<usize> {
 }
 
 impl Happening {
+    /// The number of this kind of event, for the trace.
     const fn number(&self) -> u64 {
         match self {
             Self::Take(..) => 1,

@@ -52,7 +52,7 @@ fn keys_never_travel_in_plain_text() {
         let id = gossip.me().id;
         let request = wire::write(&Numbered {
             number: 1,
-            content: Request::Keys { target: id, by: id, order: KeyOrder::List, trial: false },
+            content: Request::Keys { target: id, by: id, order: KeyOrder::List, dry_run: false },
         });
         for keys in [vec![], vec![key(7)]] {
             let mut peer = Seal::new(&keys, "dc1", "", [1; 12]).expect("valid keys");

@@ -61,7 +61,7 @@ fn joined(count: u32) -> (Gossip, Cost) {
     let config = GossipConfig::lan("dc1", [0; 12]);
     let mut gossip =
         Gossip::new(config, test_identity(0), "new".into(), BTreeMap::new(), Rng::new(1), NOW).expect("no key");
-    gossip.join(NOW, vec![identity(1).address], 1);
+    gossip.join(NOW, vec![test_identity(1).address], 1);
     let asked = gossip.outputs().into_iter().find_map(|output| match output {
         Output::Dial { dial, body, .. } => Some((dial, body)),
         _ => None,

@@ -21,13 +21,13 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
     /// The log store keeps the term but forgets the vote, so a restarted server votes a second time. Raft's paper
-    /// (§5.2, figure 2) requires both on stable storage before the answer. With Paxos it forgets the promise (*Paxos Made
+    /// (§5.2, figure 2) requires both on stable storage before the response. With Paxos it forgets the promise (*Paxos Made
     /// Simple*, §2.5).
     VoteNotPersisted,
     /// Batches are reported as stored before they are synced. LazyFS showed such losses in seven systems; etcd
     /// #14370 is a lost acknowledged write.
     AckBeforeSync,
-    /// An earlier answer about the read index is reused without asking the quorum: etcd #20418, a stale linearizable
+    /// An earlier response about the read index is reused without asking the quorum: etcd #20418, a stale linearizable
     /// read after a pause.
     StaleReadIndex,
     /// Some views never reach the hub, so a blocking read misses a change.
@@ -57,7 +57,7 @@ pub enum Bug {
     /// their holders still rely on them (Burrows 2006, §2.8: a master's clock may run only so much faster than a
     /// client's).
     RunawayClock,
-    /// A lost answer to a forwarded call is mistaken for a refused connection, and the write is repeated.
+    /// A lost response to a forwarded call is mistaken for a refused connection, and the write is repeated.
     LostTakenForUnsent,
     /// A server that has discarded the end of its log votes as if it had never acknowledged it.
     LossIgnored,
@@ -136,7 +136,7 @@ pub(super) fn packet(bug: Option<Bug>, bytes: Bytes) -> Option<Bytes> {
     }
 }
 
-/// A request or an answer of gossip over TCP, as it arrives.
+/// A request or a response of gossip over TCP, as it arrives.
 pub(super) fn body(bug: Option<Bug>, bytes: Bytes) -> Bytes {
     match bug {
         Some(Bug::RefutationIgnored) => refutation::body(&bytes).unwrap_or(bytes),

@@ -12,7 +12,10 @@ fn repair(storm: &mut Storm) -> Option<(usize, usize)> {
     storm.mend();
     // A server does not vote for one election timeout after its start.
     let slowest = storm.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
-    storm.healthy().then(|| storm.world.run(u64::from(slowest) * 600 * MS))?;
+    if !storm.healthy() {
+        return None;
+    }
+    storm.world.run(u64::from(slowest) * 600 * MS);
     let leader = storm.world.leader()?;
     // Uses up the sync failures that earlier faults have armed. It also gives the key an index of its own.
     put(&mut storm.world, leader, "watched");
@@ -80,7 +83,9 @@ pub(super) fn damage_log_end(storm: &mut Storm) -> bool {
     let others = servers.iter().copied().filter(|server| ![leader, damaged].contains(server));
     let behind: Vec<usize> = others.take((servers.len() - 1) / 2).collect();
     let world = &mut storm.world;
-    behind.iter().for_each(|server| world.crash(*server, false));
+    for &server in &behind {
+        world.crash(server, false);
+    }
     for _ in 0..3 {
         let write = put(world, leader, "key-0");
         world.run_until(SECOND, |world| world.history[write].ended.is_some());

@@ -1,5 +1,5 @@
-//! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. Those of a
-//! client agent's process never go back in time.
+//! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
+//! of one client agent process never go back in time.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Instances};
@@ -52,11 +52,13 @@ fn locate(
 ) -> Result<usize, &'static str> {
     let mut problem = "was never true";
     for (position, period) in timeline.iter().enumerate().filter(|(_, period)| period.value == *answer) {
-        problem = match () {
-            () if position < earliest => "goes back in time",
-            () if period.until.saturating_add(max_age) < probe.begun => "is too old",
-            () => return Ok(position),
-        };
+        if position < earliest {
+            problem = "goes back in time";
+        } else if period.until.saturating_add(max_age) < probe.begun {
+            problem = "is too old";
+        } else {
+            return Ok(position);
+        }
     }
     Err(problem)
 }

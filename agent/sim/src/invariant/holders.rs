@@ -1,6 +1,8 @@
-//! Locks from the view of their holders. The result that a client got for a lock or a fenced write is the agreed one. A
-//! client that got a lock is its only holder for as long as it may rely on it: until it releases the lock, or until the
-//! TTL has passed since it sent its last successful renewal. And a session belongs to the node whose agent was asked.
+//! Locks as their holders see them:
+//!
+//! The result that a client got for a lock or a fenced write is the committed one. A client that got a lock is its only
+//! holder until it releases the lock, or until the TTL has passed since it sent its last successful renewal. A session
+//! belongs to the node whose agent created it.
 
 use crate::{Ended, Kind, Op, Storm};
 use lictor_base::time::Instant;
@@ -33,12 +35,12 @@ struct Made {
     node: String,
     /// In ns; 0 for no limit.
     ttl: u64,
-    /// When the session ended with its node or one of its checks, which `locks` judges. Its holder does not know it: lock-delay
-    /// and sequencers are for that.
+    /// When the session was invalidated by its node or one of its checks, which `locks` verifies. Its holder is not
+    /// notified: lock-delay and sequencers cover that case.
     lost: Option<u64>,
 }
 
-/// The agreed results of operations on locks. Every value is written by one operation.
+/// The committed results of operations on locks. Every value is written by one operation.
 #[derive(Default)]
 struct Agreed {
     outcomes: BTreeMap<Vec<u8>, bool>,
@@ -80,7 +82,7 @@ impl Agreed {
         Ok(found)
     }
 
-    /// Whether the client got the agreed result.
+    /// Whether the client got the committed result.
     fn told(&self, op: &Op) -> Result<(), String> {
         let (Kind::Lock { value, .. } | Kind::Unlock { value, .. } | Kind::Fenced { value, .. }) = &op.kind else {
             return Ok(());
@@ -137,7 +139,7 @@ fn belief<'a>(history: &'a [Op], at: usize, agreed: &Agreed) -> Option<Belief<'a
         _ => false,
     };
     // Another operation of the same session may have released the lock. A client does not rely on a lock after it has
-    // released it, or may have: a release without an answer may still be carried out.
+    // released it, or may have: a release without a response may still be carried out.
     let over_before =
         |end: &Op| end.ended.as_ref().is_some_and(|(at, end)| *at <= op.begun && !matches!(end, Ended::Unknown));
     let given_back = history.iter().filter(gives_back).filter(|end| !over_before(end));

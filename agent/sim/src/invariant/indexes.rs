@@ -1,4 +1,4 @@
-//! On one server, indexes never go back without a restore, and no answer has index 0 (Consul: "Blocking queries", the
+//! On one server, indexes never go back without a restore, and no response has index 0 (Consul: "Blocking queries", the
 //! implementation notes).
 
 use crate::{Ended, Sight, Storm};

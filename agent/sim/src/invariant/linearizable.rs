@@ -1,5 +1,5 @@
 //! Keys are linearizable: default and consistent reads, writes, deletions and compare-and-sets have one order (Herlihy
-//! & Wing 1990), including the reads after the calm.
+//! & Wing 1990), including the reads after the recovery phase.
 
 use crate::linear::{self, Action, Operation};
 use crate::{Ended, Kind, Mode, Op, Storm};

@@ -1,4 +1,4 @@
-//! Locks, checked entry by entry against the agreed log. A key has one holder, whose session exists. It is locked only
+//! Locks, checked entry by entry against the committed log. A key has one holder, whose session exists. It is locked only
 //! when it is free and its lock-delay has passed. And a session ends only for a reason: never before its TTL has
 //! passed, even if the leader changed meanwhile (Burrows 2006, §2.4).
 
@@ -20,10 +20,10 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
     }
     let world = &storm.world;
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else { return Ok(()) };
-    match leader.view.store.index() == replay.store.index() && leader.view.store != replay.store {
-        true => Err("what was agreed does not lead to what the leader holds".to_owned()),
-        false => Ok(()),
+    if leader.view.store.index() == replay.store.index() && leader.view.store != replay.store {
+        return Err("what was agreed does not lead to what the leader holds".to_owned());
     }
+    Ok(())
 }
 
 #[derive(Default)]
@@ -57,8 +57,12 @@ impl Replay {
             }
         }
         match command {
-            Command::Session(SessionCommand::Create(session)) => drop(self.renewed_ms.insert(session.id, now)),
-            Command::Session(SessionCommand::Renew(id)) => drop(self.renewed_ms.insert(*id, now)),
+            Command::Session(SessionCommand::Create(session)) => {
+                self.renewed_ms.insert(session.id, now);
+            }
+            Command::Session(SessionCommand::Renew(id)) => {
+                self.renewed_ms.insert(*id, now);
+            }
             _ => {}
         }
         self.sessions = sessions;

@@ -1,4 +1,4 @@
-//! The invariants of every storm, one file each. The tests and `examples/simulate.rs` check the same ones.
+//! The invariants of every simulation run, one file each. The tests and `examples/simulate.rs` check the same ones.
 
 mod acknowledged;
 mod answers;
@@ -36,7 +36,7 @@ pub struct Invariant {
     pub check: fn(&Storm) -> Result<(), String>,
 }
 
-/// All invariants: first those of safety, then the state that the calm must reach.
+/// All invariants: first those of safety, then those of convergence after the faults end.
 pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "cluster", check: cluster::check },
     Invariant { name: "election", check: election::check },
@@ -75,7 +75,7 @@ pub fn broken(storm: &Storm) -> Vec<(&'static str, String)> {
     INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(storm).err()?))).collect()
 }
 
-/// Whether the state that the calm must reach is reached.
+/// Whether the cluster has converged after the faults.
 pub(super) fn settled(storm: &Storm) -> bool {
     membership::check(storm).is_ok() && catalog::check(storm).is_ok() && state_machine::ends_equal(storm).is_ok()
 }

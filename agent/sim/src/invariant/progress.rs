@@ -1,4 +1,4 @@
-//! Every operation is answered, and enough writes are accepted for a storm to be meaningful.
+//! Every operation is answered, and enough writes are accepted for a simulation run to be meaningful.
 
 use crate::{Ended, Kind, Storm};
 

@@ -1,5 +1,5 @@
 //! A stale read reports its age (`X-Consul-LastContact`), and shows nothing older. There is an allowance for two
-//! reasons: a server may follow a deposed leader until that notices its lost quorum, and it learns what is agreed one
+//! reasons: a server may follow a deposed leader until that notices its lost quorum, and it learns what is committed one
 //! heartbeat later than the leader.
 
 use crate::{Ended, Kind, MS, Mode, Op, SECOND, Storm};

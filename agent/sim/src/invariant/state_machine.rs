@@ -1,5 +1,5 @@
 //! Servers never apply different entries at one index, and have equal states at equal indexes (Raft's paper, figure 3:
-//! state machine safety). In the calm all servers reach the same state.
+//! state machine safety). In the recovery phase all servers reach the same state.
 
 use crate::{Sight, Storm};
 use std::collections::BTreeMap;
@@ -28,8 +28,9 @@ pub(super) fn ends_equal(storm: &Storm) -> Result<(), String> {
     let ends: Vec<_> = servers
         .map(|(at, node)| (at, node.process.as_ref().map(|process| (process.view.applied, process.view.store.hash()))))
         .collect();
-    match ends.iter().all(|(_, end)| end.is_some() && *end == ends[0].1) {
-        true => Ok(()),
-        false => Err(format!("after the calm the servers stand at {ends:?}")),
+    if ends.iter().all(|(_, end)| end.is_some() && *end == ends[0].1) {
+        Ok(())
+    } else {
+        Err(format!("after the calm the servers stand at {ends:?}"))
     }
 }

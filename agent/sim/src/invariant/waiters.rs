@@ -4,7 +4,7 @@ use crate::{Ended, Kind, SECOND, Storm};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::BTreeMap;
 
-/// Maximum time after the start of the calm until every due read is answered.
+/// Maximum time after the start of the recovery phase until every due read is answered.
 const BOUND: u64 = 30 * SECOND;
 
 pub(super) fn check(storm: &Storm) -> Result<(), String> {

@@ -30,8 +30,13 @@ impl Cluster {
         // The limits of the product, and no hashes of the whole catalog.
         let mut world = World::new(Setup { consensus: consensus::Config::default(), hash_every: u64::MAX, ..setup });
         world.net.endpoints.insert(HEALTH_URL.to_owned(), Endpoint::Open);
-        world.nodes.iter_mut().for_each(|node| (node.wanted, node.varies_dns) = (node.server, false));
-        (0..SERVERS).for_each(|server| world.start(server));
+        for node in &mut world.nodes {
+            node.wanted = node.server;
+            node.varies_dns = false;
+        }
+        for server in 0..SERVERS {
+            world.start(server);
+        }
         let mut cluster = Self { world };
         cluster.wait(|cluster| convergence::complete(cluster, 0))?;
         cluster.world.run(5 * SECOND);
@@ -84,13 +89,17 @@ impl Cluster {
 
     /// Stops these client agents by SIGTERM, starts them again, and waits until their services are healthy.
     pub(super) fn restart_clients(&mut self, clients: Vec<usize>) -> Result<(), String> {
-        clients.iter().for_each(|client| self.world.terminate(*client));
+        for &client in &clients {
+            self.world.terminate(client);
+        }
         self.wait(|cluster| match clients.iter().find(|client| cluster.world.process(**client).is_some()) {
             Some(client) => Err(format!("agent {client} does not stop")),
             None => Ok(()),
         })?;
         self.world.run(DOWNTIME);
-        clients.into_iter().for_each(|client| self.start_client(client));
+        for client in clients {
+            self.start_client(client);
+        }
         self.wait(convergence::catalogs)
     }
 

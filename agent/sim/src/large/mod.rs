@@ -72,7 +72,11 @@ impl Scenario {
                 }
                 (0..SERVERS).try_for_each(|server| cluster.restart_server(server))?;
             }
-            Self::MassFailure => clients.into_iter().step_by(SHARE).for_each(|client| cluster.lose(client)),
+            Self::MassFailure => {
+                for client in clients.into_iter().step_by(SHARE) {
+                    cluster.lose(client);
+                }
+            }
             Self::ServerDeath => cluster.kill_leader()?,
         }
         Ok(())
@@ -122,7 +126,7 @@ fn measure(cluster: &mut Cluster, scenario: Scenario) -> Result<Measurement, Str
     cluster.wait(|cluster| convergence::served(cluster, begun))?;
     let served = Duration::from_nanos(cluster.world.now - begun);
     cluster.wait(|cluster| convergence::complete(cluster, begun))?;
-    let measurement = summarize(&cluster.world, scenario, (begun, first), served);
+    let measurement = summarize(&cluster.world, scenario, begun, first, served);
     if scenario == Scenario::Steady {
         let mut written = cluster.world.logs.commands[first..].iter().map(|agreed| &agreed.command);
         if let Some(command) = written.find(|command| !is_coordinate(command)) {
@@ -135,7 +139,7 @@ fn measure(cluster: &mut Cluster, scenario: Scenario) -> Result<Measurement, Str
 }
 
 /// `begun` and `first`: the time and the first log entry of the scenario.
-fn summarize(world: &World, scenario: Scenario, (begun, first): (u64, usize), served: Duration) -> Measurement {
+fn summarize(world: &World, scenario: Scenario, begun: u64, first: usize, served: Duration) -> Measurement {
     let commands = &world.logs.commands[first..];
     let mut per_second = BTreeMap::new();
     for agreed in commands {

@@ -1,4 +1,4 @@
-//! Checks every invariant (`agent/sim/src/invariant/`) in every storm of the fixed set. Each storm runs once for all of
+//! Checks every invariant (`agent/sim/src/invariant/`) in every simulation run of the fixed set. Each simulation run runs once for all of
 //! them.
 
 use crate::replay::{self, always};
@@ -57,7 +57,7 @@ fn equal_seeds_have_equal_traces() {
     }
 }
 
-/// The fixed set covers storms of the required size and every kind of fault.
+/// The fixed set covers simulation runs of the required size and every kind of fault.
 #[test]
 fn the_fixed_set_holds_large_storms_and_every_fault() {
     if std::env::var("LICTOR_SEED").is_ok() || std::env::var("LICTOR_SEEDS").is_ok() {

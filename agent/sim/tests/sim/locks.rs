@@ -134,7 +134,7 @@ fn a_lock_passes_to_another_when_its_holder_dies() {
     });
 }
 
-/// The invariants of locks are meaningful only if storms cover every result of every operation on locks.
+/// The invariants of locks are meaningful only if simulation runs cover every result of every operation on locks.
 #[test]
 fn storms_try_locks() {
     let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Simulated clusters: storms, in which every invariant is checked, and defined situations. A failed test prints the
+//! Simulated clusters: simulation runs, in which every invariant is checked, and defined situations. A failed test prints the
 //! command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 
 mod bugs;

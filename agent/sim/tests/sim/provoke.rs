@@ -1,5 +1,5 @@
 //! Situations in which certain kinds of bugs would show. They do not depend on any bug: each brings a cluster into a
-//! state in which a rule matters, lets clients work, and ends in a calm, after which all invariants of storms must
+//! state in which a rule matters, lets clients work, and ends in a calm, after which all invariants of simulation runs must
 //! hold.
 
 use crate::cluster::settled;
@@ -10,7 +10,7 @@ use lictor_consensus::Status;
 use lictor_gossip::MemberStatus;
 use lictor_sim::{Bug, Ended, MS, Mode, SECOND, Setup, Storm, World};
 
-/// Duration of the calm after a situation.
+/// Duration of the recovery phase after a situation.
 const CALM: u64 = 40 * SECOND;
 
 /// A violation found during the situation.

@@ -1,4 +1,4 @@
-//! Seeds, their storms, and the report of a failure.
+//! Seeds, their simulation runs, and the report of a failure.
 
 use lictor_consensus::Algorithm;
 use lictor_sim::{Plan, Storm, broken};
@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
 
-/// Seeds of storms that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken over and
+/// Seeds of simulation runs that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken over and
 /// given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot that
-/// arrived while another was being written (67). And storms in which a server leaves (38) or joins (76), which does not
+/// arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76), which does not
 /// happen in the first twenty.
 /// With Paxos, only seed 47 has a client agent that returns.
 const LEARNT: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
 
-/// Number of storms in a normal run.
+/// Number of simulation runs in a normal run.
 pub(crate) const STORMS: u64 = 20;
 
 /// The engine given by `LICTOR_CONSENSUS`, or Raft.
@@ -50,7 +50,7 @@ pub(crate) fn each(count: u64, test: &str, check: impl Fn(u64)) {
     }
 }
 
-/// The result of a storm.
+/// The result of a simulation run.
 struct Ended {
     seed: u64,
     trace: (u64, u64),
@@ -72,12 +72,12 @@ fn run(seed: u64) -> Ended {
     catch_unwind(|| ended(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
 }
 
-/// The results of all storms, which run once for all invariants.
+/// The results of all simulation runs, which run once for all invariants.
 fn storms() -> &'static [Ended] {
     static RUN: OnceLock<Vec<Ended>> = OnceLock::new();
     RUN.get_or_init(|| {
         log();
-        // Large storms first, so that the threads finish at about the same time.
+        // Large simulation runs first, so that the threads finish at about the same time.
         let mut seeds = seeds(STORMS);
         if seeds.len() > 1 {
             let run = 1..=seeds.len() as u64;
@@ -104,7 +104,7 @@ fn storms() -> &'static [Ended] {
     })
 }
 
-/// Checks the invariant of this name in every storm.
+/// Checks the invariant of this name in every simulation run.
 pub(crate) fn always(invariant: &str) {
     let mut failures = Vec::new();
     for Ended { seed, trace, plan, broken, .. } in storms() {
@@ -128,7 +128,7 @@ pub(crate) fn trace(seed: u64) -> (u64, u64) {
     storms().iter().find(|ended| ended.seed == seed).map_or((0, 0), |ended| ended.trace)
 }
 
-/// Every kind of fault that occurred in any storm.
+/// Every kind of fault that occurred in any simulation run.
 pub(crate) fn faults() -> BTreeSet<&'static str> {
     storms().iter().flat_map(|ended| ended.faults.iter().copied()).collect()
 }
