@@ -66,7 +66,7 @@ impl World {
         self.rename(node, &format!("node-{node}-{number}"));
         self.move_to(node, std::net::Ipv4Addr::from_bits(0x0a01_0000 + number).into());
         self.boot(node);
-        self.spawn_own(node, |desk| dns::look_up(desk, "db"));
+        self.spawn_own(node, |host| dns::look_up(host, "db"));
         old
     }
 

@@ -1,7 +1,7 @@
 //! Starts the background tasks of a process, as `runtime/src/assemble.rs` does.
 
-use super::host::Desk;
-use super::task::{End, Origin};
+use super::host::SimHost;
+use super::task::{Origin, TaskOutput};
 use super::tls;
 use super::world::{SECOND, World};
 use futures_util::FutureExt as _;
@@ -27,13 +27,13 @@ impl World {
         for task in Task::all(&facts.config) {
             let cache_file = Arc::clone(&self.nodes[node].cache_file);
             let peers = self.nodes[node].peers.clone();
-            self.spawn_own(node, async move |desk| run(&desk, task, peers, &cache_file).await);
+            self.spawn_own(node, async move |host| run(&host, task, peers, &cache_file).await);
         }
     }
 
     /// Makes an agent leave as SIGTERM does, which needs no token.
     pub(super) fn terminate(&mut self, node: usize) {
-        self.spawn_own(node, async |desk| desk.act(Act::Leave, desk.now() + LEAVE_TIMEOUT).await);
+        self.spawn_own(node, async |host| host.act(Act::Leave, host.now() + LEAVE_TIMEOUT).await);
     }
 
     /// Stops a server as SIGTERM does.
@@ -41,8 +41,8 @@ impl World {
     pub fn stop(&mut self, node: usize) {
         let running = Arc::new(());
         let task = Arc::downgrade(&running);
-        self.spawn_own(node, async move |desk| {
-            hand_over(&*desk).await;
+        self.spawn_own(node, async move |host| {
+            hand_over(&*host).await;
             drop(running);
         });
         self.run_until(2 * SECOND, |_| task.strong_count() == 0);
@@ -54,71 +54,71 @@ impl World {
     /// Does what an agent does before it stops in an orderly way.
     pub(super) fn stop_tasks(&mut self, node: usize) {
         let file = Arc::clone(&self.nodes[node].cache_file);
-        self.spawn_own(node, async move |desk| {
-            desk.state.cache().lock().mark_unsaved();
-            save_cache(&desk, &file);
+        self.spawn_own(node, async move |host| {
+            host.state.cache().lock().mark_unsaved();
+            save_cache(&host, &file);
         });
     }
 
     /// Starts a task whose output is not needed.
-    pub(super) fn spawn_own<F: Future + Send + 'static>(&mut self, node: usize, task: impl FnOnce(Arc<Desk>) -> F) {
-        self.spawn(node, Origin::Own, |desk| task(desk).map(|_| End::Nothing));
+    pub(super) fn spawn_own<F: Future + Send + 'static>(&mut self, node: usize, task: impl FnOnce(Arc<SimHost>) -> F) {
+        self.spawn(node, Origin::Own, |host| task(host).map(|_| TaskOutput::Nothing));
     }
 }
 
-async fn run(desk: &Desk, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<Vec<u8>>>) {
+async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<Vec<u8>>>) {
     match task {
         Task::Join => {
-            let _ = lictor_api::tasks::join::run(desk, peers, || {}).await;
+            let _ = lictor_api::tasks::join::run(host, peers, || {}).await;
         }
-        Task::Registration => registration::run(desk, &desk.dependencies).await,
-        Task::Dependencies => dependencies::run(desk, &desk.dependencies).await,
-        Task::Conditions => conditions::run(desk, desk.state.conditions(), async || Vec::new()).await,
-        Task::RootsWatch => leaves::watch_roots(desk, &desk.state).await,
+        Task::Registration => registration::run(host, &host.dependencies).await,
+        Task::Dependencies => dependencies::run(host, &host.dependencies).await,
+        Task::Conditions => conditions::run(host, host.state.conditions(), async || Vec::new()).await,
+        Task::RootsWatch => leaves::watch_roots(host, &host.state).await,
         Task::Cache => {
-            let cache = desk.state.cache();
-            cache.lock().heed(&desk.speakers().secret_for_dns());
+            let cache = host.state.cache();
+            cache.lock().heed(&host.speakers().secret_for_dns());
             if let Some(bytes) = &*lock(cache_file) {
-                cache.lock().restore(bytes, desk.now(), desk.unix_ms()).expect("the agent's own file");
+                cache.lock().restore(bytes, host.now(), host.unix_ms()).expect("the agent's own file");
             }
-            let persist = subscription::persist(desk, cache, || async { save_cache(desk, cache_file) });
-            join(subscription::run(desk, cache), persist).await;
+            let persist = subscription::persist(host, cache, || async { save_cache(host, cache_file) });
+            join(subscription::run(host, cache), persist).await;
         }
         Task::Trust => {
             let trust = |roots: &[&Authority]| {
-                lock(&desk.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();
+                lock(&host.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();
                 Ok::<_, Infallible>(())
             };
-            ca::trust_roots(desk, trust).await;
+            ca::trust_roots(host, trust).await;
         }
-        Task::AgentCertificate => enrol::renew(desk, desk).await,
-        Task::Acl => acl::run(desk).await,
-        Task::Ca => ca::maintain(desk, None, || Ok::<_, Infallible>(tls::root(desk.secret()))).await,
+        Task::AgentCertificate => enrol::renew(host, host).await,
+        Task::Acl => acl::run(host).await,
+        Task::Ca => ca::maintain(host, None, || Ok::<_, Infallible>(tls::root(host.secret()))).await,
         Task::Monitor => {
             let probe = |probe, _| async move {
-                let (wait, outcome) = lock(&desk.vantage).probe(&probe);
-                desk.pause(wait, desk.leadership()).await;
+                let (wait, outcome) = lock(&host.network_view).probe(&probe);
+                host.pause(wait, host.leadership()).await;
                 outcome
             };
-            monitor::run(desk, &desk.state, probe).await;
+            monitor::run(host, &host.state, probe).await;
         }
-        Task::Verdicts => verdicts::run(desk, &desk.state).await,
-        Task::Bridge => lictor_migrate::bridge::run(desk, &desk.state).await,
-        Task::Protection => protection::run(desk).await,
-        Task::RemoteViews => refresh::remote_views(desk, desk.state.cache()).await,
-        Task::Secondaries => secondaries::run(desk, &desk.state).await,
-        Task::WanProbes => wan::probe(desk).await,
+        Task::Verdicts => verdicts::run(host, &host.state).await,
+        Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
+        Task::Protection => protection::run(host).await,
+        Task::RemoteViews => refresh::remote_views(host, host.state.cache()).await,
+        Task::Secondaries => secondaries::run(host, &host.state).await,
+        Task::WanProbes => wan::probe(host).await,
         Task::Replication => {
             let key = || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: tls::KEY.into() });
-            replication::run(desk, key).await;
+            replication::run(host, key).await;
         }
         // Simulated agents have neither invitations nor config entries in files.
         Task::ServerAddresses | Task::MeshBootstrap => {}
     }
 }
 
-fn save_cache(desk: &Desk, file: &Mutex<Option<Vec<u8>>>) {
-    if let Some(snapshot) = desk.state.cache().lock().to_save(desk.now(), desk.unix_ms()) {
+fn save_cache(host: &SimHost, file: &Mutex<Option<Vec<u8>>>) {
+    if let Some(snapshot) = host.state.cache().lock().to_save(host.now(), host.unix_ms()) {
         *lock(file) = Some(snapshot.encode());
     }
 }

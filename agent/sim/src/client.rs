@@ -72,7 +72,7 @@ impl World {
         number
     }
 
-    pub(super) fn client_answered(&mut self, number: usize, reply: Reply) {
+    pub(super) fn record_response(&mut self, number: usize, reply: Reply) {
         self.trace.mix(&[
             self.now,
             301,
@@ -82,31 +82,31 @@ impl World {
         ]);
         let op = &mut self.history[number];
         if op.ended.is_none() {
-            op.ended = Some((self.now, end(&op.kind, &reply)));
+            op.ended = Some((self.now, interpret(&op.kind, &reply)));
         }
         op.reply = Some(reply);
     }
 
     /// The agent died before it answered.
-    pub(super) fn client_lost(&mut self, number: usize) {
+    pub(super) fn record_lost_response(&mut self, number: usize) {
         let op = &mut self.history[number];
         op.ended.get_or_insert((self.now, Ended::Unknown));
     }
 
-    /// Sends a call and runs until it is answered, at most `most` ns.
-    pub fn answer(&mut self, node: usize, method: Method, target: &str, body: &str, most: u64) -> Option<Reply> {
+    /// Sends a call and runs until it is answered, at most `timeout` ns.
+    pub fn answer(&mut self, node: usize, method: Method, target: &str, body: &str, timeout: u64) -> Option<Reply> {
         let number = self.call(node, method, target, body);
-        self.run_until(most, |world| world.history[number].ended.is_some());
+        self.run_until(timeout, |world| world.history[number].ended.is_some());
         self.history[number].reply.clone()
     }
 }
 
 /// The result that a reply means for the client.
-fn end(kind: &Kind, reply: &Reply) -> Ended {
+fn interpret(kind: &Kind, reply: &Reply) -> Ended {
     let text = || String::from_utf8_lossy(&reply.body).into_owned();
     match kind {
         Kind::Other => Ended::Replied,
-        Kind::Open | Kind::Sequencer { .. } => match given(reply) {
+        Kind::Open | Kind::Sequencer { .. } => match returned_id(reply) {
             Some(text) => Ended::Given(text),
             None if text().contains("outcome unknown") => Ended::Unknown,
             None => Ended::Failed(text()),
@@ -135,7 +135,7 @@ fn end(kind: &Kind, reply: &Reply) -> Ended {
 }
 
 /// The session's id or the sequencer in a reply.
-fn given(reply: &Reply) -> Option<String> {
+fn returned_id(reply: &Reply) -> Option<String> {
     let body: Value = serde_json::from_slice(&reply.body).ok()?;
     Some(body.get("ID").or_else(|| body.get("Sequencer"))?.as_str()?.to_owned())
 }

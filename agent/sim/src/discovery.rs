@@ -6,7 +6,7 @@
 use super::client::call;
 use super::dns::{self, Instances};
 use super::production::Token;
-use super::task::{End, Origin};
+use super::task::{Origin, TaskOutput};
 use super::watchers::Watchers;
 use super::world::{MS, World};
 use crate::Node;
@@ -121,7 +121,7 @@ impl Discovery {
         periods
     }
 
-    fn draw(&mut self, bound: usize) -> usize {
+    fn random_below(&mut self, bound: usize) -> usize {
         usize::try_from(self.rng.below(bound as u64)).unwrap_or(0)
     }
 }
@@ -152,15 +152,15 @@ impl World {
         for ((node, _), conditions) in self.discovery.conditions.clone() {
             self.observe_watchers(node, conditions.faultless);
         }
-        let client = self.setup.servers + self.discovery.draw(self.setup.clients);
-        let server = self.discovery.draw(self.setup.servers);
-        let (service, _) = SERVICES[self.discovery.draw(SERVICES.len())];
+        let client = self.setup.servers + self.discovery.random_below(self.setup.clients);
+        let server = self.discovery.random_below(self.setup.servers);
+        let (service, _) = SERVICES[self.discovery.random_below(SERVICES.len())];
         self.probe_dns(client, service);
         self.probe_dns(server, service);
         if self.production {
-            let node = self.discovery.draw(self.nodes.len());
-            let token = Token::Temporary(self.discovery.draw(TEMPORARY_TOKENS));
-            match self.discovery.draw(80) {
+            let node = self.discovery.random_below(self.nodes.len());
+            let token = Token::Temporary(self.discovery.random_below(TEMPORARY_TOKENS));
+            match self.discovery.random_below(80) {
                 0 => self.administer(node, call(Method::Put, "/v1/acl/token", &token.definition(json!({})))),
                 1 => self.administer(node, call(Method::Delete, &format!("/v1/acl/token/{}", token.accessor()), "")),
                 2..40 => self.probe_token(node, token, "/v1/agent/checks"),
@@ -176,7 +176,7 @@ impl World {
     fn administer(&mut self, node: usize, request: Call) {
         if self.is_awake(&self.nodes[node]) {
             let request = Call { token: Token::Management.secret(), ..request };
-            self.spawn_own(node, async move |desk| dispatch::serve(&*desk, &request).await);
+            self.spawn_own(node, async move |host| dispatch::serve(&*host, &request).await);
         }
     }
 
@@ -198,18 +198,21 @@ impl World {
         };
         let max_age = Staleness::of(&config.dns_config).max_age();
         let Some(number) = self.begin_probe(node) else { return };
-        self.spawn(node, Origin::Own, async move |desk| {
-            End::Probe(number, ProbeResult::Lookup { service, max_age, instances: dns::look_up(desk, service).await })
+        self.spawn(node, Origin::Own, async move |host| {
+            TaskOutput::Probe(
+                number,
+                ProbeResult::Lookup { service, max_age, instances: dns::look_up(host, service).await },
+            )
         });
     }
 
     fn probe_token(&mut self, node: usize, token: Token, target: &'static str) {
         let Some(number) = self.begin_probe(node) else { return };
         let request = Call { token: token.secret(), ..call(Method::Get, target, "") };
-        self.spawn(node, Origin::Own, async move |desk| {
-            End::Probe(
+        self.spawn(node, Origin::Own, async move |host| {
+            TaskOutput::Probe(
                 number,
-                ProbeResult::Token { token, target, status: dispatch::serve(&*desk, &request).await.0.status },
+                ProbeResult::Token { token, target, status: dispatch::serve(&*host, &request).await.0.status },
             )
         });
     }
@@ -246,9 +249,10 @@ impl World {
         let Some(leader) = leader else { return };
         let restore = self.process(leader).and_then(|process| process.view.store.last_restore());
         let restored = std::mem::replace(&mut self.discovery.last_restore, restore) != restore;
-        let sound =
+        let is_healthy =
             |node: &Node| !node.wanted || (self.is_awake(node) && !node.disk.is_full() && node.disk.slowness() == 0);
-        let calm = !restored && self.net.cut.is_empty() && self.net.delay.1 <= MS && self.nodes.iter().all(sound);
+        let is_faultless =
+            !restored && self.net.cut.is_empty() && self.net.delay.1 <= MS && self.nodes.iter().all(is_healthy);
         let agents = self.nodes.iter().enumerate().filter(|(_, node)| node.wanted && self.is_awake(node));
         let conditions = agents.map(|(at, node)| {
             let before = before.get(&(at, node.life)).copied().unwrap_or_default();
@@ -260,7 +264,7 @@ impl World {
             let reaches_leader = since(connected && self.trusts(leader, at), before.reaches_leader);
             // After a start, a server may have to be added and sent a snapshot.
             let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
-            let faultless = since(connected && calm && !starting && self.sees(leader, at), before.faultless);
+            let faultless = since(connected && is_faultless && !starting && self.sees(leader, at), before.faultless);
             ((at, node.life), Conditions { reaches_leader, faultless })
         });
         self.discovery.conditions = conditions.collect();

@@ -213,7 +213,7 @@ impl Mounted {
     }
 }
 
-fn place(offset: u64) -> io::Result<usize> {
+fn to_usize(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(io::Error::other)
 }
 
@@ -224,7 +224,7 @@ impl StorageBackend for Mounted {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut image = self.disk.image();
-        let start = place(offset)?;
+        let start = to_usize(offset)?;
         let found = image.file(self.segment)?.bytes().get(start..start + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -232,7 +232,7 @@ impl StorageBackend for Mounted {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut image = self.image()?;
-        let length = place(len)?;
+        let length = to_usize(len)?;
         let space = image.space;
         let file = image.file(self.segment)?;
         if space != Space::Free && length > file.bytes().len() {
@@ -257,7 +257,7 @@ impl StorageBackend for Mounted {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut image = self.image()?;
-        let start = place(offset)?;
+        let start = to_usize(offset)?;
         let space = image.space;
         let file = image.file(self.segment)?;
         let fitting = match space {

@@ -1,6 +1,6 @@
 //! SRV queries at any agent: the real DNS code and client cache, without the socket.
 
-use super::host::Desk;
+use super::host::SimHost;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_api::cache::dns::{DnsLookup, DnsRows};
@@ -18,13 +18,13 @@ use std::time::Duration;
 pub(super) type Instances = BTreeSet<(String, u16)>;
 
 struct CacheSource {
-    desk: Arc<Desk>,
+    host: Arc<SimHost>,
     max_age: Duration,
 }
 
 impl CacheSource {
-    fn lookup(&self) -> DnsLookup<'_, Desk> {
-        DnsLookup::new(&self.desk, &self.desk.state, self.max_age)
+    fn lookup(&self) -> DnsLookup<'_, SimHost> {
+        DnsLookup::new(&self.host, &self.host.state, self.max_age)
     }
 }
 
@@ -48,26 +48,26 @@ impl Source for CacheSource {
     }
 
     fn now_unix(&self) -> u32 {
-        u32::try_from(self.desk.unix_ms() / 1000).unwrap_or(u32::MAX)
+        u32::try_from(self.host.unix_ms() / 1000).unwrap_or(u32::MAX)
     }
 
     fn looked_up(&self, client: IpAddr, service: &str) {
-        self.desk.dependencies.ask(&self.desk.local(), client, service, self.desk.now());
+        self.host.dependencies.ask(&self.host.local(), client, service, self.host.now());
     }
 }
 
 /// Looks up a service; `None` for SERVFAIL.
-pub(super) async fn look_up(desk: Arc<Desk>, service: &str) -> Option<Instances> {
-    look_up_name(desk, &format!("{service}.service.consul.")).await
+pub(super) async fn look_up(host: Arc<SimHost>, service: &str) -> Option<Instances> {
+    look_up_name(host, &format!("{service}.service.consul.")).await
 }
 
-pub(super) async fn look_up_name(desk: Arc<Desk>, name: &str) -> Option<Instances> {
+pub(super) async fn look_up_name(host: Arc<SimHost>, name: &str) -> Option<Instances> {
     let name = Name::from_ascii(name).expect("a valid name");
-    let settings = Settings { datacenter: desk.facts().config.datacenter.clone(), ..Settings::default() };
+    let settings = Settings { datacenter: host.facts().config.datacenter.clone(), ..Settings::default() };
     let mut request = Message::new(1, MessageType::Query, OpCode::Query);
     request.add_query(Query::query(name, RecordType::SRV));
     let request = request.to_vec().expect("a valid query");
-    let source = CacheSource { max_age: Staleness::of(&desk.facts().config.dns_config).max_age(), desk };
+    let source = CacheSource { max_age: Staleness::of(&host.facts().config.dns_config).max_age(), host };
     let client = Asker { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
     let mut response = Vec::new();
     let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);

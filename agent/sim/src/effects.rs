@@ -2,13 +2,13 @@
 //! do.
 
 use super::bug::{self, Bug};
-use super::call::Message;
 use super::federation::WAN_DIAL;
 use super::history::Sight;
-use super::host::Given;
+use super::host::TaskResponse;
+use super::hub::Message;
 use super::node::{Process, WAN_PORT};
-use super::task::{End, Origin};
-use super::world::{Happening, MS, SECOND, World, kind};
+use super::task::{Origin, TaskOutput};
+use super::world::{MS, SECOND, SimEvent, World, effect_number};
 use bytes::Bytes;
 use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
@@ -31,12 +31,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// As `runtime/src/storage/disk.rs`.
-const FULL_PAUSE: u64 = SECOND;
+const DISK_FULL_BACKOFF: u64 = SECOND;
 const BATCHES_MAX: usize = 256;
 /// As `runtime/src/net/gossip.rs`.
 const DIAL_TIMEOUT: u64 = 5 * SECOND;
 /// As `runtime/src/rpc/client.rs`.
-const PEER_REST: u64 = 100 * MS;
+const PEER_BACKOFF: u64 = 100 * MS;
 
 /// Writes all waiting jobs in one transaction.
 pub(super) fn write(process: &mut Process) -> Option<Result<(), WriteError>> {
@@ -58,30 +58,32 @@ pub(super) fn write(process: &mut Process) -> Option<Result<(), WriteError>> {
 }
 
 impl World {
-    pub(super) fn carry_out(&mut self, node: usize, effect: Effect) {
-        self.trace.mix(&[self.now, node as u64, 1000 + kind(&effect)]);
+    pub(super) fn apply_effect(&mut self, node: usize, effect: Effect) {
+        self.trace.mix(&[self.now, node as u64, 1000 + effect_number(&effect)]);
         match effect {
-            Effect::Packet { to, bytes } => self.packet(node, to, bytes),
-            Effect::Dial { to, dial, body } => self.dial(node, to, dial, body),
-            Effect::GossipAnswer { ticket, body } => self.gossip_answer(node, ticket, body),
-            Effect::Envelope { to, address, envelope, state } => self.envelope(node, to, address, &envelope, state),
-            Effect::Bootstrap { address, message } => self.bootstrap(node, address, &message),
+            Effect::Packet { to, bytes } => self.send_packet(node, to, bytes),
+            Effect::Dial { to, dial, body } => self.send_dial(node, to, dial, body),
+            Effect::GossipAnswer { ticket, body } => self.send_gossip_response(node, ticket, body),
+            Effect::Envelope { to, address, envelope, state } => {
+                self.send_envelope(node, to, address, &envelope, state)
+            }
+            Effect::Bootstrap { address, message } => self.send_bootstrap(node, address, &message),
             Effect::Report { address, report } => {
                 let report = rpc::decode_request(&rpc::encode(&report)).expect("an agent's own report");
                 if self.setup.bug != Some(Bug::ReplicasNotCompared) {
                     self.send_to_server(node, address, Event::Report(report));
                 }
             }
-            Effect::Digest(store) => self.take(node, Lane::Disk, Event::Digest(Digest::of(&store))),
+            Effect::Digest(store) => self.deliver(node, Lane::Disk, Event::Digest(Digest::of(&store))),
             Effect::ConfirmServer(claim) => self.confirm_server(node, claim),
             Effect::Cluster(cluster) => {
-                self.see(node, Sight::Cluster(cluster));
-                if let Some(process) = self.running(node) {
+                self.observe(node, Sight::Cluster(cluster));
+                if let Some(process) = self.process_mut(node) {
                     process.hello.cluster = Some(cluster);
                 }
             }
             Effect::Lineage(lineage) => self.set_cluster(node, lineage),
-            Effect::KeepHistory(history) => self.keep_history(node, history),
+            Effect::KeepHistory(history) => self.persist_history(node, history),
             Effect::KeepHold(level) => self.nodes[node].hold = level,
             Effect::Store(job) => {
                 for write in &job.writes {
@@ -92,7 +94,11 @@ impl World {
             Effect::Probe { run, probe } => {
                 let (wait, outcome) = self.net.probe(&probe);
                 let wait = u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX);
-                self.at(self.now + wait, node, Happening::Take(Lane::Probes, Box::new(Event::Probed { run, outcome })));
+                self.schedule(
+                    self.now + wait,
+                    node,
+                    SimEvent::Deliver(Lane::Probes, Box::new(Event::Probed { run, outcome })),
+                );
             }
             // The outcome arrives anyway, as it may from a real prober; the agent knows that the run was cancelled.
             Effect::StopProbe { run: _ } => {}
@@ -102,102 +108,113 @@ impl World {
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),
             Effect::Publish { view, touched } => self.publish(node, view, touched),
             Effect::PublishLocal(local) => self.publish_local(node, local),
-            Effect::Answer { ticket, answer } => self.give(node, ticket, Given::Answer(answer)),
+            Effect::Answer { ticket, answer } => self.complete_request(node, ticket, TaskResponse::Answer(answer)),
             Effect::Fetch { ticket, known } => self.fetch(node, ticket, known),
             Effect::Push { ticket, command, credential } => self.push(node, ticket, command, credential),
             Effect::Conditions(found) => {
-                if let Some(desk) = self.process(node).map(|process| &process.desk) {
-                    desk.state.conditions().set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
+                if let Some(host) = self.process(node).map(|process| &process.host) {
+                    host.state.conditions().set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
                 }
             }
-            Effect::Wan(effect) => self.carry_out_wan(node, effect),
+            Effect::Wan(effect) => self.apply_wan_effect(node, effect),
             Effect::Exit(ending) => {
                 let why = match ending {
                     Ending::Left => "left".to_owned(),
                     Ending::Fatal(why) => why,
                 };
-                self.ended(node, why);
+                self.handle_exit(node, why);
             }
         }
     }
 
-    pub(super) fn packet(&mut self, node: usize, to: SocketAddr, bytes: Bytes) {
+    pub(super) fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: Bytes) {
         let Some(bytes) = bug::packet(self.setup.bug, bytes) else { return };
         self.trace.mix(&[u64::from(crc32c::crc32c(&bytes))]);
         let from = SocketAddr::new(self.nodes[node].ip, to.port());
-        let Some(target) = self.owner(to.ip()).filter(|target| !self.firewalled.contains(target)) else { return };
+        let Some(target) = self.node_at(to.ip()).filter(|target| !self.firewalled.contains(target)) else { return };
         let copies = 1 + u64::from(self.net.doubled(&mut self.rng));
         for _ in 0..copies {
             let lost = self.net.lost(&mut self.rng) || !self.net.reaches(node, target);
-            let way = self.way(node, Some(target));
+            let latency = self.latency(node, Some(target));
             if !lost {
                 let event = match to.port() {
                     WAN_PORT => Event::Wan(WanEvent::Packet { from, bytes: bytes.clone() }),
                     _ => Event::Packet { from, bytes: bytes.clone() },
                 };
-                self.at_any(self.now + way, target, Happening::Take(Lane::Gossip, Box::new(event)));
+                self.schedule_for_node(self.now + latency, target, SimEvent::Deliver(Lane::Gossip, Box::new(event)));
             }
         }
     }
 
-    pub(super) fn dial(&mut self, node: usize, to: SocketAddr, dial: u64, body: Bytes) {
+    pub(super) fn send_dial(&mut self, node: usize, to: SocketAddr, dial: u64, body: Bytes) {
         let body = bug::body(self.setup.bug, body);
         let life = self.nodes[node].life;
         let open =
-            self.owner(to.ip()).filter(|target| self.net.reaches(node, *target) && self.net.reaches(*target, node));
-        let way = self.net.way(&mut self.rng);
+            self.node_at(to.ip()).filter(|target| self.net.reaches(node, *target) && self.net.reaches(*target, node));
+        let latency = self.net.way(&mut self.rng);
         match open.filter(|target| !self.firewalled.contains(target)) {
             Some(target) => {
-                self.at_any(self.now + way, target, Happening::Dialled { from: node, life, dial, body });
+                self.schedule_for_node(
+                    self.now + latency,
+                    target,
+                    SimEvent::GossipRequest { from: node, life, dial, body },
+                );
                 // Has no effect if a response came earlier: gossip ignores answers to finished dials.
-                self.dial_answer(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut));
+                self.schedule_dial_response(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut));
             }
-            None => self.dial_answer(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut)),
+            None => self.schedule_dial_response(node, life, DIAL_TIMEOUT, dial, Err(DialError::TimedOut)),
         }
     }
 
-    fn dial_answer(&mut self, node: usize, life: u64, wait: u64, dial: u64, answer: Result<Bytes, DialError>) {
+    fn schedule_dial_response(
+        &mut self,
+        node: usize,
+        life: u64,
+        wait: u64,
+        dial: u64,
+        answer: Result<Bytes, DialError>,
+    ) {
         let event = match dial & WAN_DIAL {
             0 => Event::GossipAnswered { dial, answer },
             _ => Event::Wan(WanEvent::Response { dial: dial & !WAN_DIAL, answer }),
         };
-        self.at_life(self.now + wait, node, life, Happening::Take(Lane::Gossip, Box::new(event)));
+        self.schedule_for_process(self.now + wait, node, life, SimEvent::Deliver(Lane::Gossip, Box::new(event)));
     }
 
-    pub(super) fn dialled(&mut self, node: usize, from: usize, life: u64, dial: u64, body: Bytes) {
-        let Some(process) = self.running(node) else { return };
-        let ticket = process.desk.number();
+    pub(super) fn handle_dial(&mut self, node: usize, from: usize, life: u64, dial: u64, body: Bytes) {
+        let Some(process) = self.process_mut(node) else { return };
+        let ticket = process.host.next_id();
         process.dials.insert(ticket, (from, life, dial));
         let event = match dial & WAN_DIAL {
             0 => Event::GossipAsked { ticket, body },
             _ => Event::Wan(WanEvent::Request { ticket, body }),
         };
-        self.take(node, Lane::Gossip, event);
+        self.deliver(node, Lane::Gossip, event);
     }
 
-    pub(super) fn gossip_answer(&mut self, node: usize, ticket: Ticket, body: Bytes) {
-        let Some(process) = self.running(node) else { return };
+    pub(super) fn send_gossip_response(&mut self, node: usize, ticket: Ticket, body: Bytes) {
+        let Some(process) = self.process_mut(node) else { return };
         let Some((from, life, dial)) = process.dials.remove(&ticket) else { return };
         if self.net.reaches(node, from) {
-            let way = self.net.way(&mut self.rng);
+            let latency = self.net.way(&mut self.rng);
             let body = bug::body(self.setup.bug, body);
-            self.dial_answer(from, life, way, dial, Ok(body));
+            self.schedule_dial_response(from, life, latency, dial, Ok(body));
         }
     }
 
     /// Handles what reaches a machine without a running process.
-    pub(super) fn nobody(&mut self, node: usize, what: Happening) {
-        let way = self.net.way(&mut self.rng);
-        match what {
-            Happening::Dialled { from, life, dial, .. } if self.net.reaches(node, from) => {
-                self.dial_answer(from, life, way, dial, Err(DialError::Refused));
+    pub(super) fn handle_without_process(&mut self, node: usize, event: SimEvent) {
+        let latency = self.net.way(&mut self.rng);
+        match event {
+            SimEvent::GossipRequest { from, life, dial, .. } if self.net.reaches(node, from) => {
+                self.schedule_dial_response(from, life, latency, dial, Err(DialError::Refused));
             }
-            Happening::Asked { asker, .. } => self.refused(node, asker),
+            SimEvent::Request { requester, .. } => self.refuse_connection(node, requester),
             _ => {}
         }
     }
 
-    fn envelope(
+    fn send_envelope(
         &mut self,
         node: usize,
         to: EngineId,
@@ -205,10 +222,10 @@ impl World {
         envelope: &Envelope,
         state: Option<Store>,
     ) {
-        let way = self.net.way(&mut self.rng);
+        let latency = self.net.way(&mut self.rng);
         let Some(process) = self.nodes[node].process.as_mut() else { return };
         let Some(address) = address else {
-            self.take(node, Lane::Consensus, Event::Peer { peer: to, news: News::Unreachable });
+            self.deliver(node, Lane::Consensus, Event::Peer { peer: to, news: News::Unreachable });
             return;
         };
         if state.is_none() && process.unreachable.contains(&to) {
@@ -224,19 +241,19 @@ impl World {
         // A stream never loses single messages: a loss here stands for a stream that broke and was reopened.
         let lost = self.net.lost(&mut self.rng);
         let streamed = state.is_some();
-        let state = state.map(|store| carried(&store));
+        let state = state.map(|store| round_trip_snapshot(&store));
         let Some(target) = target.filter(|_| !lost) else {
             let news = if streamed { News::SnapshotLost } else { News::Unreachable };
-            self.at(
-                self.now + PEER_REST,
+            self.schedule(
+                self.now + PEER_BACKOFF,
                 node,
-                Happening::Take(Lane::Consensus, Box::new(Event::Peer { peer: to, news })),
+                SimEvent::Deliver(Lane::Consensus, Box::new(Event::Peer { peer: to, news })),
             );
             if !streamed && !lost {
-                if let Some(process) = self.running(node) {
+                if let Some(process) = self.process_mut(node) {
                     process.unreachable.insert(to);
                 }
-                self.at(self.now + PEER_REST, node, Happening::Rest(to));
+                self.schedule(self.now + PEER_BACKOFF, node, SimEvent::BackoffEnded(to));
             }
             return;
         };
@@ -247,28 +264,33 @@ impl World {
         for copy in 0..copies {
             let envelope = Envelope::decode(&bytes).expect("an agent's own envelope");
             let event = Event::Envelope { from, cluster: hello.cluster, envelope, state: state.clone().map(Box::new) };
-            self.at_life(self.now + way * (copy + 1), target, life, Happening::Take(Lane::Consensus, Box::new(event)));
+            self.schedule_for_process(
+                self.now + latency * (copy + 1),
+                target,
+                life,
+                SimEvent::Deliver(Lane::Consensus, Box::new(event)),
+            );
         }
         if streamed {
             let event = Event::Peer { peer: to, news: News::SnapshotArrived };
-            self.at(self.now + 2 * way, node, Happening::Take(Lane::Consensus, Box::new(event)));
+            self.schedule(self.now + 2 * latency, node, SimEvent::Deliver(Lane::Consensus, Box::new(event)));
         }
     }
 
-    pub(super) fn rested(&mut self, node: usize, peer: EngineId) {
-        if let Some(process) = self.running(node) {
+    pub(super) fn allow_retry(&mut self, node: usize, peer: EngineId) {
+        if let Some(process) = self.process_mut(node) {
             process.unreachable.remove(&peer);
         }
     }
 
-    fn bootstrap(&mut self, node: usize, address: SocketAddr, message: &BootstrapMessage) {
+    fn send_bootstrap(&mut self, node: usize, address: SocketAddr, message: &BootstrapMessage) {
         let message = BootstrapMessage::decode(&message.encode()).expect("an agent's own message");
         self.send_to_server(node, address, Event::Bootstrap { message });
     }
 
     /// Sends a one-way message to a server.
     fn send_to_server(&mut self, node: usize, address: SocketAddr, event: Event) {
-        let Some(target) = self.owner(address.ip()) else { return };
+        let Some(target) = self.node_at(address.ip()) else { return };
         let Some(process) = self.nodes[node].process.as_ref() else { return };
         let theirs = self.nodes[target].process.as_ref().map(|theirs| &theirs.hello);
         let admitted = theirs.is_some_and(|theirs| theirs.admit(&process.hello).is_ok());
@@ -276,38 +298,38 @@ impl World {
         if !admitted || !open || self.net.lost(&mut self.rng) {
             return;
         }
-        let way = self.net.way(&mut self.rng);
-        self.at_any(self.now + way, target, Happening::Take(Lane::Consensus, Box::new(event)));
+        let latency = self.net.way(&mut self.rng);
+        self.schedule_for_node(self.now + latency, target, SimEvent::Deliver(Lane::Consensus, Box::new(event)));
     }
 
     fn confirm_server(&mut self, node: usize, claim: ServerClaim) {
-        let Some(target) = self.owner(claim.address.ip()) else { return };
+        let Some(target) = self.node_at(claim.address.ip()) else { return };
         let holds = self.process(target).is_some_and(|server| {
             server.engine == Some(claim.engine) && claim.cluster.is_none_or(|id| server.hello.cluster == Some(id))
         });
         let open = self.net.reaches(node, target) && self.net.reaches(target, node);
         if holds && open && !self.net.lost(&mut self.rng) {
             let round_trip = 2 * self.net.way(&mut self.rng);
-            self.at(
+            self.schedule(
                 self.now + round_trip,
                 node,
-                Happening::Take(Lane::Consensus, Box::new(Event::ServerConfirmed(claim))),
+                SimEvent::Deliver(Lane::Consensus, Box::new(Event::ServerConfirmed(claim))),
             );
         }
     }
 
     fn store(&mut self, node: usize, job: Job) {
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         process.jobs.push_back(job);
         if process.writing.is_empty() {
-            self.disk_begins(node);
+            self.start_disk_write(node);
         }
     }
 
-    fn disk_begins(&mut self, node: usize) {
-        let (quick, slow) = self.sync_time;
-        let span = quick + self.rng.below(slow - quick + 1);
-        let Some(process) = self.running(node) else { return };
+    fn start_disk_write(&mut self, node: usize) {
+        let (shortest, longest) = self.sync_time;
+        let span = shortest + self.rng.below(longest - shortest + 1);
+        let Some(process) = self.process_mut(node) else { return };
         let count = process.jobs.len().min(BATCHES_MAX);
         process.writing = process.jobs.drain(..count).collect();
         if process.writing.is_empty() {
@@ -323,47 +345,47 @@ impl World {
         if installs {
             wait += self.rng.below(self.install_time + 1);
         }
-        self.at(self.now + wait, node, Happening::Disk);
+        self.schedule(self.now + wait, node, SimEvent::Disk);
     }
 
-    pub(super) fn disk_done(&mut self, node: usize) {
+    pub(super) fn finish_disk_write(&mut self, node: usize) {
         let fresh = self.rng.number();
         if self.nodes[node].process.as_ref().is_some_and(|process| process.storage.is_none()) {
             let bug = self.nodes[node].bug;
             let reopened = self.nodes[node].open_log(fresh).ok().map(|(log, _)| bug::storage(bug, log));
-            if let Some(process) = self.running(node) {
+            if let Some(process) = self.process_mut(node) {
                 process.storage = reopened;
             }
         }
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         match write(process) {
             Some(Ok(())) => {
                 let done = std::mem::take(&mut process.writing);
                 for job in done {
-                    self.take(node, Lane::Disk, Event::Stored { batch: job.batch });
+                    self.deliver(node, Lane::Disk, Event::Stored { batch: job.batch });
                 }
-                self.disk_begins(node);
+                self.start_disk_write(node);
             }
             Some(Err(WriteError::Full(_))) | None => {
                 process.storage = None;
                 let batch = process.writing[0].batch;
-                self.take(node, Lane::Disk, Event::StoreFull { batch });
-                self.at(self.now + FULL_PAUSE, node, Happening::Disk);
+                self.deliver(node, Lane::Disk, Event::StoreFull { batch });
+                self.schedule(self.now + DISK_FULL_BACKOFF, node, SimEvent::Disk);
             }
-            Some(Err(error)) => self.ended(node, error.to_string()),
+            Some(Err(error)) => self.handle_exit(node, error.to_string()),
         }
     }
 
     fn persist(&mut self, node: usize, ticket: Option<RecordTicket>, writes: Vec<Record>) {
         let wait = MS / 2 + self.rng.below(3 * MS);
         let now = self.now;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         process.files_free_at = process.files_free_at.max(now) + wait;
         let when = process.files_free_at;
-        self.at(when, node, Happening::Files(ticket, writes));
+        self.schedule(when, node, SimEvent::Files(ticket, writes));
     }
 
-    pub(super) fn files_done(&mut self, node: usize, ticket: Option<RecordTicket>, writes: Vec<Record>) {
+    pub(super) fn finish_file_writes(&mut self, node: usize, ticket: Option<RecordTicket>, writes: Vec<Record>) {
         let records = &mut self.nodes[node].records;
         for write in writes {
             match write {
@@ -376,16 +398,16 @@ impl World {
             }
         }
         if let Some(ticket) = ticket {
-            self.take(node, Lane::Disk, Event::Persisted { ticket, failed: None });
+            self.deliver(node, Lane::Disk, Event::Persisted { ticket, failed: None });
         }
     }
 
     /// The hub first: a client that has seen the new view must find the hub at least as new.
     fn publish(&mut self, node: usize, view: Arc<View>, touched: Touched) {
-        self.tell_hub(node, Message::Published(Arc::clone(&view), touched));
+        self.send_to_hub(node, Message::Published(Arc::clone(&view), touched));
         self.discovery.published(self.now, &view.store);
         let every = self.setup.hash_every;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         let old = std::mem::replace(&mut process.view, Arc::clone(&view));
         if forward::other_leadership(&old, &view) {
             self.leadership_changed(node);
@@ -393,19 +415,19 @@ impl World {
         if (view.applied, view.store.index()) < (old.applied, old.store.index())
             || view.store.index() < old.store.index()
         {
-            self.see(node, Sight::WentBack { from: old.store.index(), to: view.store.index() });
+            self.observe(node, Sight::WentBack { from: old.store.index(), to: view.store.index() });
         }
-        self.look_at_log(node, &old, &view);
+        self.record_applied(node, &old, &view);
         if old.applied != view.applied {
             if view.applied.0.is_multiple_of(every) && view.caught_up {
                 let hash = view.store.hash();
                 self.trace.mix(&[view.applied.0, hash]);
-                self.see(node, Sight::State { applied: view.applied, hash });
+                self.observe(node, Sight::State { applied: view.applied, hash });
             }
-            self.applied(node);
+            self.wake_index_waiters(node);
         }
         if view.leading && self.leaders_seen.insert((node, self.nodes[node].life, view.epoch)) {
-            self.see(node, Sight::Leads { epoch: view.epoch });
+            self.observe(node, Sight::Leads { epoch: view.epoch });
         }
     }
 
@@ -414,11 +436,11 @@ impl World {
         if !peers.is_empty() {
             self.nodes[node].peers = peers;
         }
-        if let Some(process) = self.running(node) {
+        if let Some(process) = self.process_mut(node) {
             let old = std::mem::replace(&mut process.local, Arc::clone(&local));
             let other_servers = forward::other_servers(&old, &local, &process.facts.config.datacenter);
             if hub::is_news_of_own(&old, &local) {
-                self.tell_hub(node, Message::Told(local));
+                self.send_to_hub(node, Message::Told(local));
             }
             if other_servers {
                 self.leadership_changed(node);
@@ -426,39 +448,39 @@ impl World {
         }
     }
 
-    fn keep_history(&mut self, node: usize, history: ClusterHistory) {
-        if let Some(process) = self.running(node) {
-            process.desk.state.servers().history().clone_from(&history);
+    fn persist_history(&mut self, node: usize, history: ClusterHistory) {
+        if let Some(process) = self.process_mut(node) {
+            process.host.state.servers().history().clone_from(&history);
         }
         self.nodes[node].history = history;
     }
 
     pub(super) fn set_cluster(&mut self, node: usize, lineage: Lineage) {
         let had_another = self.nodes[node].lineage.replace(lineage).is_some_and(|former| former != lineage);
-        self.spawn_own(node, async move |desk| join::set_cluster(&*desk, lineage));
+        self.spawn_own(node, async move |host| join::set_cluster(&*host, lineage));
         if had_another && !self.nodes[node].server {
             self.disconnect(node);
         }
     }
 
     fn fetch(&mut self, node: usize, ticket: SyncTicket, known: Option<u64>) {
-        self.spawn(node, Origin::Own, async move |desk| {
-            let rows = rows::own_rows(&*desk, known, || desk.tell(Event::Held)).await;
-            End::Event(Box::new(Event::Fetched { ticket, rows }))
+        self.spawn(node, Origin::Own, async move |host| {
+            let rows = rows::own_rows(&*host, known, || host.send_event(Event::Held)).await;
+            TaskOutput::Event(Box::new(Event::Fetched { ticket, rows }))
         });
     }
 
     fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
-        self.spawn(node, Origin::Own, async move |desk| {
-            let token = desk.speakers().credential(&credential);
-            let result = authorize::submit(&*desk, command, By::Token(&token), || desk.tell(Event::Held)).await;
-            End::Event(Box::new(Event::Pushed { ticket, result }))
+        self.spawn(node, Origin::Own, async move |host| {
+            let token = host.speakers().credential(&credential);
+            let result = authorize::submit(&*host, command, By::Token(&token), || host.send_event(Event::Held)).await;
+            TaskOutput::Event(Box::new(Event::Pushed { ticket, result }))
         });
     }
 }
 
 /// A snapshot as its receiver gets it: encoded and decoded again.
-fn carried(store: &Store) -> Store {
+fn round_trip_snapshot(store: &Store) -> Store {
     let mut restore = Restore::new();
     for chunk in store.chunks() {
         restore.feed(&chunk).expect("an agent's own state");

@@ -1,10 +1,10 @@
 //! Several production datacenters in one world. The first is the primary.
 
 use super::dns;
-use super::host::Desk;
+use super::host::SimHost;
 use super::node::{Node, WAN_PORT};
 use super::production::Token;
-use super::task::{End, Origin};
+use super::task::{Origin, TaskOutput};
 use super::world::{MS, SECOND, Setup, World};
 use lictor_api::call::{Call, Method};
 use lictor_api::port::restore;
@@ -111,15 +111,15 @@ impl World {
     /// As [`World::look_up_remote`], for any name.
     #[doc(hidden)]
     pub fn look_up_nodes(&mut self, node: usize, name: String) -> Option<Vec<String>> {
-        let instances = self.result(node, 5 * SECOND, async move |desk| dns::look_up_name(desk, &name).await)??;
+        let instances = self.result(node, 5 * SECOND, async move |host| dns::look_up_name(host, &name).await)??;
         Some(instances.into_iter().map(|(node, _)| node).collect())
     }
 
     /// Restores a backup through this agent, and returns whether that has succeeded.
     #[doc(hidden)]
     pub fn restore_backup(&mut self, node: usize, backup: Store) -> bool {
-        let restore = async move |desk: Arc<Desk>| {
-            restore::restore(&*desk, &backup, &restore::Origin::default(), &Token::Management.secret()).await
+        let restore = async move |host: Arc<SimHost>| {
+            restore::restore(&*host, &backup, &restore::Origin::default(), &Token::Management.secret()).await
         };
         matches!(self.result(node, 60 * SECOND, restore), Some(Ok(_)))
     }
@@ -128,11 +128,11 @@ impl World {
         &mut self,
         node: usize,
         timeout: u64,
-        task: impl FnOnce(Arc<Desk>) -> F,
+        task: impl FnOnce(Arc<SimHost>) -> F,
     ) -> Option<T> {
         let result = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&result);
-        let task = task(Arc::clone(&self.process(node)?.desk));
+        let task = task(Arc::clone(&self.process(node)?.host));
         self.spawn_own(node, async move |_| {
             let output = task.await;
             *lock(&slot) = Some(output);
@@ -166,7 +166,7 @@ impl World {
     }
 
     /// The time that a message takes between two machines, in ns.
-    pub(super) fn way(&mut self, from: usize, to: Option<usize>) -> u64 {
+    pub(super) fn latency(&mut self, from: usize, to: Option<usize>) -> u64 {
         let is_far = to.is_some_and(|to| self.nodes[from].datacenter != self.nodes[to].datacenter);
         self.net.way(&mut self.rng) + if is_far { DISTANCE } else { 0 }
     }
@@ -182,25 +182,25 @@ impl World {
             .iter()
             .filter(|other| datacenter != primary && other.server && other.datacenter == Some(primary));
         config.join = primary.map(|server| SocketAddr::new(server.ip, WAN_PORT).to_string()).collect();
-        process.desk.state.federation().configure(&config);
+        process.host.state.federation().configure(&config);
         if !config.join.is_empty() {
-            self.spawn(node, Origin::Own, async move |desk| {
-                join::run_wan(&*desk, &config).await;
-                End::Nothing
+            self.spawn(node, Origin::Own, async move |host| {
+                join::run_wan(&*host, &config).await;
+                TaskOutput::Nothing
             });
         }
     }
 
-    pub(super) fn carry_out_wan(&mut self, node: usize, effect: WanEffect) {
+    pub(super) fn apply_wan_effect(&mut self, node: usize, effect: WanEffect) {
         match effect {
-            WanEffect::Packet { to, bytes } => self.packet(node, to, bytes),
-            WanEffect::Dial { to, dial, body } => self.dial(node, to, dial | WAN_DIAL, body),
-            WanEffect::Response { ticket, body } => self.gossip_answer(node, ticket, body),
+            WanEffect::Packet { to, bytes } => self.send_packet(node, to, bytes),
+            WanEffect::Dial { to, dial, body } => self.send_dial(node, to, dial | WAN_DIAL, body),
+            WanEffect::Response { ticket, body } => self.send_gossip_response(node, ticket, body),
             WanEffect::Publish(view) => {
                 let now = self.nodes[node].local_now(self.now);
                 let Some(process) = self.process(node) else { return };
                 let own = process.facts.config.datacenter.clone();
-                if process.desk.state.federation().publish(Arc::clone(&view), &own, now) {
+                if process.host.state.federation().publish(Arc::clone(&view), &own, now) {
                     self.nodes[node].wan_peers = view.remote_servers(&own).cloned().collect();
                     self.leadership_changed(node);
                 }

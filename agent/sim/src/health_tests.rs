@@ -63,13 +63,14 @@ impl World {
     fn monitor(&self, node: usize, reaches: impl Fn(&str) -> bool) {
         let Some(process) = self.process(node) else { return };
         process
-            .desk
+            .host
             .state
             .monitoring()
             .configure(MonitorConfig::new(&["10.0.0.0/8"], Token::of_service("web").secret().into()));
         let endpoint =
             |address: String| (address.clone(), if reaches(&address) { Endpoint::Open } else { Endpoint::Hangs });
-        lock(&process.desk.vantage).endpoints = CLIENTS.map(address).chain([EXTERNAL.into()]).map(endpoint).collect();
+        lock(&process.host.network_view).endpoints =
+            CLIENTS.map(address).chain([EXTERNAL.into()]).map(endpoint).collect();
     }
 
     fn disturb_servers(&mut self, rng: &mut Rng) {

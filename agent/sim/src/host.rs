@@ -38,10 +38,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum time for which a call is held while there is no leader: the default of `rpc_hold_timeout`.
-const HOLD: Duration = Duration::from_secs(7);
+const RPC_HOLD_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// A request of a task.
-pub(super) enum Ask {
+pub(super) enum TaskRequest {
     Write(Command, Instant),
     ReadIndex(Instant),
     Act(Act, Instant),
@@ -52,7 +52,7 @@ pub(super) enum Ask {
 }
 
 /// The result of a request.
-pub(super) enum Given {
+pub(super) enum TaskResponse {
     Answer(Answer),
     Reached(bool),
     Found(Result<Found, Unheard>),
@@ -61,9 +61,9 @@ pub(super) enum Given {
 }
 
 /// The simulated host of one process.
-pub(super) struct Desk {
+pub(super) struct SimHost {
     /// The endpoints as this machine reaches them, if it is a monitor.
-    pub(super) vantage: Mutex<crate::net::Net>,
+    pub(super) network_view: Mutex<crate::net::Net>,
     facts: Arc<Facts>,
     speakers: Speakers,
     recent: Recent,
@@ -71,11 +71,11 @@ pub(super) struct Desk {
     pub(super) dependencies: Dependencies,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
-    turn: Mutex<Turn>,
+    poll_state: Mutex<PollState>,
 }
 
 /// The process as its tasks see it during one poll, and their requests.
-struct Turn {
+struct PollState {
     now: Instant,
     unix_ms: u64,
     cluster: Option<Uuid>,
@@ -83,16 +83,16 @@ struct Turn {
     local: Arc<LocalView>,
     leadership: u64,
     rng: Rng,
-    asked: Vec<(u64, Ask)>,
-    told: Vec<Event>,
-    given: BTreeMap<u64, Given>,
+    requests: Vec<(u64, TaskRequest)>,
+    events: Vec<Event>,
+    responses: BTreeMap<u64, TaskResponse>,
     wakers: BTreeMap<u64, Waker>,
-    numbers: u64,
+    last_id: u64,
 }
 
-impl Desk {
+impl SimHost {
     pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
-        let turn = Turn {
+        let poll_state = PollState {
             now: Instant::default(),
             unix_ms: 0,
             cluster: None,
@@ -100,11 +100,11 @@ impl Desk {
             local: Arc::default(),
             leadership: 0,
             rng,
-            asked: Vec::new(),
-            told: Vec::new(),
-            given: BTreeMap::new(),
+            requests: Vec::new(),
+            events: Vec::new(),
+            responses: BTreeMap::new(),
             wakers: BTreeMap::new(),
-            numbers: 0,
+            last_id: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let state =
@@ -113,7 +113,7 @@ impl Desk {
         let state = state.with_bridge(crate::bridge_tests::Link);
 
         Self {
-            vantage: Mutex::default(),
+            network_view: Mutex::default(),
             facts,
             speakers,
             recent: Recent::default(),
@@ -121,84 +121,84 @@ impl Desk {
             dependencies: Dependencies::default(),
             tls: Mutex::default(),
             outbox: Outbox::default(),
-            turn: Mutex::new(turn),
+            poll_state: Mutex::new(poll_state),
         }
     }
 
-    fn turn(&self) -> MutexGuard<'_, Turn> {
-        lock(&self.turn)
+    fn poll_state(&self) -> MutexGuard<'_, PollState> {
+        lock(&self.poll_state)
     }
 
     /// A number that is unique in this process.
-    pub(super) fn number(&self) -> u64 {
-        let mut turn = self.turn();
-        turn.numbers += 1;
-        turn.numbers
+    pub(super) fn next_id(&self) -> u64 {
+        let mut poll_state = self.poll_state();
+        poll_state.last_id += 1;
+        poll_state.last_id
     }
 
     /// Copies the process's clock and views before a task is polled.
-    pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
-        let mut turn = self.turn();
-        turn.now = now;
-        turn.unix_ms = unix_ms;
-        turn.cluster = process.hello.cluster;
-        turn.view = Arc::clone(&process.view);
-        turn.local = Arc::clone(&process.local);
+    pub(super) fn refresh(&self, now: Instant, unix_ms: u64, process: &Process) {
+        let mut poll_state = self.poll_state();
+        poll_state.now = now;
+        poll_state.unix_ms = unix_ms;
+        poll_state.cluster = process.hello.cluster;
+        poll_state.view = Arc::clone(&process.view);
+        poll_state.local = Arc::clone(&process.local);
     }
 
     /// Called when the leader, its readiness or the known servers have changed.
     pub(super) fn leadership_changed(&self) {
-        self.turn().leadership += 1;
+        self.poll_state().leadership += 1;
     }
 
-    pub(super) fn give(&self, id: u64, given: Given) {
-        let mut turn = self.turn();
-        turn.given.insert(id, given);
-        if let Some(waker) = turn.wakers.remove(&id) {
+    pub(super) fn complete(&self, id: u64, response: TaskResponse) {
+        let mut poll_state = self.poll_state();
+        poll_state.responses.insert(id, response);
+        if let Some(waker) = poll_state.wakers.remove(&id) {
             waker.wake();
         }
     }
 
     /// Sends an event to the agent while its task continues.
-    pub(super) fn tell(&self, event: Event) {
-        self.turn().told.push(event);
+    pub(super) fn send_event(&self, event: Event) {
+        self.poll_state().events.push(event);
     }
 
     /// Takes the events that were sent since the last call.
-    pub(super) fn told(&self) -> Vec<Event> {
-        std::mem::take(&mut self.turn().told)
+    pub(super) fn take_events(&self) -> Vec<Event> {
+        std::mem::take(&mut self.poll_state().events)
     }
 
     /// Takes the requests that were made since the last call.
-    pub(super) fn asked(&self) -> Vec<(u64, Ask)> {
-        std::mem::take(&mut self.turn().asked)
+    pub(super) fn take_requests(&self) -> Vec<(u64, TaskRequest)> {
+        std::mem::take(&mut self.poll_state().requests)
     }
 
     /// Queues a request for the world, and waits for its response.
-    async fn ask(&self, ask: Ask) -> Given {
-        let id = self.number();
-        self.turn().asked.push((id, ask));
+    async fn submit(&self, request: TaskRequest) -> TaskResponse {
+        let id = self.next_id();
+        self.poll_state().requests.push((id, request));
         std::future::poll_fn(|context| {
-            let mut turn = self.turn();
-            if let Some(given) = turn.given.remove(&id) {
-                return Poll::Ready(given);
+            let mut poll_state = self.poll_state();
+            if let Some(response) = poll_state.responses.remove(&id) {
+                return Poll::Ready(response);
             }
-            turn.wakers.insert(id, context.waker().clone());
+            poll_state.wakers.insert(id, context.waker().clone());
             Poll::Pending
         })
         .await
     }
 
-    async fn agent(&self, ask: Ask) -> Answer {
-        match self.ask(ask).await {
-            Given::Answer(answer) => answer,
+    async fn submit_to_agent(&self, request: TaskRequest) -> Answer {
+        match self.submit(request).await {
+            TaskResponse::Answer(answer) => answer,
             _ => Answer::Unknown,
         }
     }
 
     pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        let response = match self.ask(Ask::Remote { to, request, timeout }).await {
-            Given::Remote(answer) => answer,
+        let response = match self.submit(TaskRequest::Remote { to, request, timeout }).await {
+            TaskResponse::Remote(answer) => answer,
             _ => Err(Failed::Lost),
         };
         if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
@@ -208,9 +208,9 @@ impl Desk {
     }
 }
 
-impl ClusterMember for Desk {
+impl ClusterMember for SimHost {
     fn cluster(&self) -> Option<Uuid> {
-        self.turn().cluster
+        self.poll_state().cluster
     }
 
     fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, String> {
@@ -222,32 +222,32 @@ pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> 
     rpc::decode(answer).or(Err(Failed::Lost))
 }
 
-impl KeyGenerator for Desk {
+impl KeyGenerator for SimHost {
     fn generate_key(&self) -> Result<Key, impl std::fmt::Display> {
         // The form of an uncompressed point.
         Ok::<_, std::convert::Infallible>(Key { public: vec![4; 65], private: tls::KEY.to_vec() })
     }
 }
 
-impl Host for Desk {
+impl Host for SimHost {
     fn facts(&self) -> &Facts {
         &self.facts
     }
 
     fn view(&self) -> Arc<View> {
-        Arc::clone(&self.turn().view)
+        Arc::clone(&self.poll_state().view)
     }
 
     fn local(&self) -> Arc<LocalView> {
-        Arc::clone(&self.turn().local)
+        Arc::clone(&self.poll_state().local)
     }
 
     fn now(&self) -> Instant {
-        self.turn().now
+        self.poll_state().now
     }
 
     fn unix_ms(&self) -> u64 {
-        self.turn().unix_ms
+        self.poll_state().unix_ms
     }
 
     fn speakers(&self) -> &Speakers {
@@ -255,7 +255,7 @@ impl Host for Desk {
     }
 
     fn secret(&self) -> Uuid {
-        self.turn().rng.uuid()
+        self.poll_state().rng.uuid()
     }
 
     fn reset_file(&self, _: Index) -> Option<Index> {
@@ -268,11 +268,11 @@ impl Host for Desk {
     }
 
     fn rng(&self) -> Rng {
-        self.turn().rng.split()
+        self.poll_state().rng.split()
     }
 
     fn hold(&self) -> Duration {
-        HOLD
+        RPC_HOLD_TIMEOUT
     }
 
     fn over_rate(&self, _: Operation) -> Option<Reply> {
@@ -280,29 +280,30 @@ impl Host for Desk {
     }
 
     fn leadership(&self) -> u64 {
-        self.turn().leadership
+        self.poll_state().leadership
     }
 
     async fn pause(&self, span: Duration, seen: u64) {
         if self.leadership() == seen {
-            self.ask(Ask::Pause(span)).await;
+            self.submit(TaskRequest::Pause(span)).await;
         }
     }
 
     async fn write(&self, command: Command, deadline: Instant) -> Answer {
-        self.agent(Ask::Write(command, deadline)).await
+        self.submit_to_agent(TaskRequest::Write(command, deadline)).await
     }
 
     async fn read_index(&self, deadline: Instant) -> Answer {
-        self.agent(Ask::ReadIndex(deadline)).await
+        self.submit_to_agent(TaskRequest::ReadIndex(deadline)).await
     }
 
     async fn act(&self, act: Act, deadline: Instant) -> Answer {
-        self.agent(Ask::Act(act, deadline)).await
+        self.submit_to_agent(TaskRequest::Act(act, deadline)).await
     }
 
     async fn reach(&self, index: Index, deadline: Instant) -> bool {
-        self.view().applied >= index || matches!(self.ask(Ask::Reach(index, deadline)).await, Given::Reached(true))
+        self.view().applied >= index
+            || matches!(self.submit(TaskRequest::Reach(index, deadline)).await, TaskResponse::Reached(true))
     }
 
     fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool) {
@@ -310,8 +311,8 @@ impl Host for Desk {
     }
 
     async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
-        match self.ask(Ask::Wait(read.clone(), until)).await {
-            Given::Found(found) => found,
+        match self.submit(TaskRequest::Wait(read.clone(), until)).await {
+            TaskResponse::Found(found) => found,
             _ => Err(Unheard::Stopped),
         }
     }
@@ -364,9 +365,9 @@ impl Host for Desk {
         self.state.cache().subscribe(scope, self.now());
     }
 
-    async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        let path = if asked.current { "/part/current" } else { "/part/3" };
-        let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(asked) }, timeout).await?;
-        rpc::read_part(&chunks, asked.known)
+    async fn fetch(&self, to: SocketAddr, request: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        let path = if request.current { "/part/current" } else { "/part/3" };
+        let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(request) }, timeout).await?;
+        rpc::read_part(&chunks, request.known)
     }
 }

@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Maximum number of configurations examined for one key before the search is given up.
-const LOOKED_AT_MAX: usize = 3_000_000;
+const EXAMINED_MAX: usize = 3_000_000;
 /// Maximum number of pending operations of one key: the bits of a configuration.
-const UNDER_WAY_MAX: usize = u128::BITS as usize;
+const PENDING_MAX: usize = u128::BITS as usize;
 /// Maximum number of operations in the report of a violation.
 const SHOWN_MAX: usize = 24;
 
@@ -125,15 +125,15 @@ fn shown(value: Option<&str>) -> String {
 /// # Errors
 /// [`Violation`]: the first response that cannot be explained, or why the search was given up.
 pub fn check(history: &[Operation]) -> Result<(), Violation> {
-    check_within(history, LOOKED_AT_MAX)
+    check_within(history, EXAMINED_MAX)
 }
 
-fn check_within(history: &[Operation], looked_at_max: usize) -> Result<(), Violation> {
+fn check_within(history: &[Operation], examined_max: usize) -> Result<(), Violation> {
     let mut keys: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
         keys.entry(&operation.key).or_default().push(at);
     }
-    keys.values().try_for_each(|places| Register::of(history, places, looked_at_max)?.search())
+    keys.values().try_for_each(|positions| Register::of(history, positions, examined_max)?.search())
 }
 
 /// A value as a number. All values that are never read or compared share one.
@@ -143,7 +143,7 @@ const UNSEEN: Value = 1;
 
 /// The condition that a step sets on the value of the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Needs {
+enum Precondition {
     Any,
     Is(Value),
     Not(Value),
@@ -156,12 +156,12 @@ struct Step {
     begun: u64,
     /// `None`: it may never happen.
     ended: Option<u64>,
-    needs: Needs,
-    makes: Option<Value>,
+    precondition: Precondition,
+    written_value: Option<Value>,
 }
 
-impl Needs {
-    const fn met(self, held: Value) -> bool {
+impl Precondition {
+    const fn is_met(self, held: Value) -> bool {
         match self {
             Self::Any => true,
             Self::Is(value) => held == value,
@@ -179,9 +179,9 @@ struct Configuration {
 
 impl Configuration {
     /// Steps that change nothing can take effect as soon as their condition holds: waiting gains nothing.
-    fn and_all_that_fits(mut self, under_way: &[Option<Step>]) -> Self {
-        for (slot, step) in under_way.iter().enumerate() {
-            if step.is_some_and(|step| step.makes.is_none() && step.needs.met(self.held)) {
+    fn apply_satisfied_reads(mut self, pending: &[Option<Step>]) -> Self {
+        for (slot, step) in pending.iter().enumerate() {
+            if step.is_some_and(|step| step.written_value.is_none() && step.precondition.is_met(self.held)) {
                 self.done |= 1 << slot;
             }
         }
@@ -215,35 +215,35 @@ impl Frontier {
 }
 
 /// Uncertain steps with the same effect: their condition, and the value that they write.
-type Kind = (Needs, Value);
+type Kind = (Precondition, Value);
 
 /// One key's history, prepared for the search.
 struct Register<'a> {
     history: &'a [Operation],
-    places: &'a [usize],
+    positions: &'a [usize],
     names: Vec<Option<&'a str>>,
     /// The steps that certainly happened.
     steps: Vec<Step>,
     /// The kinds of uncertain steps, with the times when each step began.
     kinds: Vec<(Kind, Vec<u64>)>,
-    looked_at: usize,
-    looked_at_max: usize,
+    examined: usize,
+    examined_max: usize,
 }
 
 impl<'a> Register<'a> {
-    fn of(history: &'a [Operation], places: &'a [usize], looked_at_max: usize) -> Result<Self, Violation> {
-        let numbers = number_values(history, places)?;
+    fn of(history: &'a [Operation], positions: &'a [usize], examined_max: usize) -> Result<Self, Violation> {
+        let numbers = number_values(history, positions)?;
         let number = |value: &Option<String>| match value {
             None => NOTHING,
             Some(value) => numbers.get(value.as_str()).copied().unwrap_or(UNSEEN),
         };
-        let mut steps: Vec<Step> = places.iter().filter_map(|&at| step(at, &history[at], number)).collect();
-        settle(&mut steps);
-        let (steps, maybe): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.ended.is_some());
+        let mut steps: Vec<Step> = positions.iter().filter_map(|&at| step(at, &history[at], number)).collect();
+        infer_completed_writes(&mut steps);
+        let (steps, uncertain): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.ended.is_some());
         let mut kinds: BTreeMap<Kind, Vec<u64>> = BTreeMap::new();
-        for step in maybe {
-            if let Some(makes) = step.makes {
-                kinds.entry((step.needs, makes)).or_default().push(step.begun);
+        for step in uncertain {
+            if let Some(written_value) = step.written_value {
+                kinds.entry((step.precondition, written_value)).or_default().push(step.begun);
             }
         }
         for begun in kinds.values_mut() {
@@ -253,7 +253,7 @@ impl<'a> Register<'a> {
         for (name, number) in &numbers {
             names[*number as usize] = Some(*name);
         }
-        Ok(Self { history, places, names, steps, kinds: kinds.into_iter().collect(), looked_at: 0, looked_at_max })
+        Ok(Self { history, positions, names, steps, kinds: kinds.into_iter().collect(), examined: 0, examined_max })
     }
 
     fn search(mut self) -> Result<(), Violation> {
@@ -262,28 +262,28 @@ impl<'a> Register<'a> {
         let ends = self.steps.iter().enumerate().filter_map(|(number, step)| Some((step.ended?, true, number)));
         let mut moments: Vec<(u64, bool, usize)> = begins.chain(ends).collect();
         moments.sort_unstable();
-        let mut under_way: Vec<Option<Step>> = Vec::new();
+        let mut pending: Vec<Option<Step>> = Vec::new();
         let mut slots = vec![0; self.steps.len()];
         let mut frontier = Frontier::default();
         frontier.add(Configuration { done: 0, held: NOTHING }, &vec![0; self.kinds.len()]);
         for (time, is_end, number) in moments {
             let step = self.steps[number];
             if !is_end {
-                let free = under_way.iter().position(Option::is_none).unwrap_or(under_way.len());
-                if free == UNDER_WAY_MAX {
+                let free = pending.iter().position(Option::is_none).unwrap_or(pending.len());
+                if free == PENDING_MAX {
                     return Err(self.give_up(step));
                 }
-                under_way.resize(under_way.len().max(free + 1), None);
-                under_way[free] = Some(step);
+                pending.resize(pending.len().max(free + 1), None);
+                pending[free] = Some(step);
                 slots[number] = free;
                 continue;
             }
             let held: BTreeSet<Value> = frontier.0.keys().map(|configuration| configuration.held).collect();
-            frontier = self.explain(frontier, &under_way, slots[number], time)?;
+            frontier = self.explain(frontier, &pending, slots[number], time)?;
             if frontier.0.is_empty() {
                 return Err(Violation::Unexplained(self.window(step, &held)));
             }
-            under_way[slots[number]] = None;
+            pending[slots[number]] = None;
         }
         Ok(())
     }
@@ -292,7 +292,7 @@ impl<'a> Register<'a> {
     fn explain(
         &mut self,
         before: Frontier,
-        under_way: &[Option<Step>],
+        pending: &[Option<Step>],
         slot: usize,
         now: u64,
     ) -> Result<Frontier, Violation> {
@@ -300,21 +300,21 @@ impl<'a> Register<'a> {
         let mut after = Frontier::default();
         let mut left: Vec<(Configuration, Spent)> = before.into_each().collect();
         while let Some((configuration, spent)) = left.pop() {
-            self.looked_at += 1;
-            if self.looked_at > self.looked_at_max
-                && let Some(step) = under_way[slot]
+            self.examined += 1;
+            if self.examined > self.examined_max
+                && let Some(step) = pending[slot]
             {
                 return Err(self.give_up(step));
             }
-            let configuration = configuration.and_all_that_fits(under_way);
+            let configuration = configuration.apply_satisfied_reads(pending);
             if configuration.done & (1 << slot) != 0 {
                 after.add(Configuration { done: configuration.done & !(1 << slot), ..configuration }, &spent);
                 continue;
             }
-            let waiting = under_way.iter().enumerate().filter_map(|(slot, step)| Some((slot, (*step)?)));
+            let waiting = pending.iter().enumerate().filter_map(|(slot, step)| Some((slot, (*step)?)));
             for (other, step) in waiting.filter(|(other, _)| configuration.done & (1 << other) == 0) {
                 for (held, spent) in self.ways(step, configuration.held, &spent, now) {
-                    let held = step.makes.unwrap_or(held);
+                    let held = step.written_value.unwrap_or(held);
                     let next = Configuration { done: configuration.done | (1 << other), held };
                     if seen.add(next, &spent) {
                         left.push((next, spent));
@@ -328,17 +328,17 @@ impl<'a> Register<'a> {
     /// The ways in which the register can meet the step's condition: it does already, or one uncertain step happened
     /// just before.
     fn ways(&self, step: Step, held: Value, spent: &Spent, now: u64) -> Vec<(Value, Spent)> {
-        if step.needs.met(held) {
+        if step.precondition.is_met(held) {
             return vec![(held, spent.clone())];
         }
-        let helps = |(number, ((needs, makes), begun)): (usize, &(Kind, Vec<u64>))| {
+        let helps = |(number, ((precondition, written_value), begun)): (usize, &(Kind, Vec<u64>))| {
             let begun = begun.get(usize::from(spent[number])).is_some_and(|begun| *begun <= now);
-            if !begun || !needs.met(held) || !step.needs.met(*makes) {
+            if !begun || !precondition.is_met(held) || !step.precondition.is_met(*written_value) {
                 return None;
             }
             let mut spent = spent.clone();
             spent[number] += 1;
-            Some((*makes, spent))
+            Some((*written_value, spent))
         };
         self.kinds.iter().enumerate().filter_map(helps).collect()
     }
@@ -352,27 +352,27 @@ impl<'a> Register<'a> {
 
     fn give_up(&self, step: Step) -> Violation {
         let key = self.history[step.at].key.clone();
-        Violation::GaveUp { key, at: step.at, configurations: self.looked_at }
+        Violation::GaveUp { key, at: step.at, configurations: self.examined }
     }
 
     /// The operations since the last write of the expected value or of a possible value, and the one that wrote the
     /// expected value.
     fn window(&self, step: Step, held: &BTreeSet<Value>) -> Window {
-        let expected = match step.needs {
-            Needs::Is(value) | Needs::Not(value) => Some(value),
-            Needs::Any => None,
+        let expected = match step.precondition {
+            Precondition::Is(value) | Precondition::Not(value) => Some(value),
+            Precondition::Any => None,
         };
         let tells = |other: &&Step| {
             let before = other.begun <= step.begun;
-            before && other.makes.is_some_and(|made| Some(made) == expected || held.contains(&made))
+            before && other.written_value.is_some_and(|made| Some(made) == expected || held.contains(&made))
         };
         let from = self.steps.iter().filter(tells).map(|other| other.begun).max().unwrap_or(step.begun);
         let until = step.ended.unwrap_or(u64::MAX);
-        let wrote = |other: &&Step| other.makes.is_some_and(|made| Some(made) == expected && made > UNSEEN);
+        let wrote = |other: &&Step| other.written_value.is_some_and(|made| Some(made) == expected && made > UNSEEN);
         let named: BTreeSet<usize> = self.steps.iter().filter(wrote).map(|other| other.at).chain([step.at]).collect();
         let beside =
             |operation: &Operation| operation.begun <= until && operation.ended.is_none_or(|ended| ended >= from);
-        let mut near: Vec<usize> = self.places.to_vec();
+        let mut near: Vec<usize> = self.positions.to_vec();
         near.retain(|at| named.contains(at) || beside(&self.history[*at]));
         // If there is not enough room, related operations take precedence, then those nearest in time.
         near.sort_by_key(|at| (!named.contains(at), self.history[*at].begun.abs_diff(step.begun)));
@@ -390,10 +390,10 @@ impl<'a> Register<'a> {
 }
 
 /// Numbers for the values that a response or a condition names.
-fn number_values<'a>(history: &'a [Operation], places: &[usize]) -> Result<BTreeMap<&'a str, Value>, Violation> {
+fn number_values<'a>(history: &'a [Operation], positions: &[usize]) -> Result<BTreeMap<&'a str, Value>, Violation> {
     let mut written = BTreeSet::new();
     let mut numbers = BTreeMap::new();
-    for operation in places.iter().map(|&at| &history[at]) {
+    for operation in positions.iter().map(|&at| &history[at]) {
         let (writes, names) = match &operation.action {
             Action::Put(value) => (Some(value), None),
             Action::Delete => (None, None),
@@ -415,35 +415,41 @@ fn number_values<'a>(history: &'a [Operation], places: &[usize]) -> Result<BTree
 fn step(at: usize, operation: &Operation, number: impl Fn(&Option<String>) -> Value) -> Option<Step> {
     let written = |value: &String| Some(number(&Some(value.clone())));
     let mut ended = operation.ended;
-    let (needs, makes) = match &operation.action {
-        Action::Put(value) => (Needs::Any, written(value)),
-        Action::Delete => (Needs::Any, Some(NOTHING)),
-        Action::Read(value) => (Needs::Is(number(value)), None),
+    let (precondition, written_value) = match &operation.action {
+        Action::Put(value) => (Precondition::Any, written(value)),
+        Action::Delete => (Precondition::Any, Some(NOTHING)),
+        Action::Read(value) => (Precondition::Is(number(value)), None),
         Action::Cas { expect, value, matched } => match (*matched).filter(|_| ended.is_some()) {
-            Some(false) => (Needs::Not(number(expect)), None),
+            Some(false) => (Precondition::Not(number(expect)), None),
             matched => {
                 ended = ended.filter(|_| matched.is_some());
-                (Needs::Is(number(expect)), written(value))
+                (Precondition::Is(number(expect)), written(value))
             }
         },
     };
-    (ended.is_some() || makes.is_some()).then_some(Step { at, begun: operation.begun, ended, needs, makes })
+    (ended.is_some() || written_value.is_some()).then_some(Step {
+        at,
+        begun: operation.begun,
+        ended,
+        precondition,
+        written_value,
+    })
 }
 
 /// If an operation that happened needed the value of a write, the write happened too, before that operation was
 /// answered. This may make further writes certain.
-fn settle(steps: &mut [Step]) {
+fn infer_completed_writes(steps: &mut [Step]) {
     loop {
         let mut needed: BTreeMap<Value, u64> = BTreeMap::new();
         for step in steps.iter() {
-            if let (Needs::Is(value), Some(ended)) = (step.needs, step.ended) {
+            if let (Precondition::Is(value), Some(ended)) = (step.precondition, step.ended) {
                 let first = needed.entry(value).or_insert(ended);
                 *first = (*first).min(ended);
             }
         }
         let mut settled = false;
         for step in steps.iter_mut().filter(|step| step.ended.is_none()) {
-            let seen = step.makes.filter(|made| *made > UNSEEN).and_then(|made| needed.get(&made));
+            let seen = step.written_value.filter(|made| *made > UNSEEN).and_then(|made| needed.get(&made));
             step.ended = seen.copied().filter(|seen| *seen >= step.begun);
             settled |= step.ended.is_some();
         }

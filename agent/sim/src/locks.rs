@@ -3,7 +3,7 @@
 
 use super::client::call;
 use super::history::{Ended, Kind};
-use super::storm::Storm;
+use super::simulation::Storm;
 use super::world::World;
 use lictor_api::call::Method;
 use uuid::Uuid;
@@ -57,14 +57,14 @@ impl World {
 
 impl Storm {
     /// Does one random operation on a lock, through any node.
-    pub(super) fn work_on_locks(&mut self) -> usize {
+    pub(super) fn lock_operation(&mut self) -> usize {
         let node = self.choose(self.world.nodes.len());
-        let key = format!("lock-{}", self.lockers.below(KEYS));
+        let key = format!("lock-{}", self.lock_rng.below(KEYS));
         let value = format!("v{}", self.world.history.len());
-        let sessions = self.given(|kind| *kind == Kind::Open);
+        let sessions = self.returned(|kind| *kind == Kind::Open);
         let session = sessions.get(self.choose(sessions.len().min(6))).and_then(|id| id.parse().ok());
         let Some(session) = session else { return self.open_session(node) };
-        match self.lockers.below(16) {
+        match self.lock_rng.below(16) {
             0 => self.open_session(node),
             1..7 => self.world.lock(node, &key, &value, session),
             7..9 => self.world.unlock(node, &key, &value, session),
@@ -72,7 +72,7 @@ impl Storm {
             11 => self.world.close(node, session),
             12..14 => self.world.sequencer(node, &key),
             _ => {
-                let sequencers = self.given(|kind| matches!(kind, Kind::Sequencer { .. }));
+                let sequencers = self.returned(|kind| matches!(kind, Kind::Sequencer { .. }));
                 match sequencers.get(self.choose(sequencers.len().min(4))).cloned() {
                     Some(sequencer) => self.world.put_fenced(node, "guarded", &value, &sequencer),
                     None => self.world.sequencer(node, &key),
@@ -92,16 +92,16 @@ impl Storm {
     }
 
     fn choose(&mut self, bound: usize) -> usize {
-        usize::try_from(self.lockers.below(bound as u64)).unwrap_or(0)
+        usize::try_from(self.lock_rng.below(bound as u64)).unwrap_or(0)
     }
 
     /// Recently returned sessions or sequencers, the latest first.
-    fn given(&self, asked: impl Fn(&Kind) -> bool) -> Vec<String> {
-        let lately = self.world.history.iter().rev().take(REMEMBERED);
-        let given = lately.filter(|op| asked(&op.kind)).filter_map(|op| match &op.ended {
+    fn returned(&self, is_wanted: impl Fn(&Kind) -> bool) -> Vec<String> {
+        let recent = self.world.history.iter().rev().take(REMEMBERED);
+        let returned = recent.filter(|op| is_wanted(&op.kind)).filter_map(|op| match &op.ended {
             Some((_, Ended::Given(text))) => Some(text.clone()),
             _ => None,
         });
-        given.collect()
+        returned.collect()
     }
 }

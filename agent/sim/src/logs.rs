@@ -66,7 +66,7 @@ impl Log {
 /// The observed logs of all servers.
 #[derive(Default)]
 pub struct Logs {
-    of: BTreeMap<usize, Log>,
+    by_node: BTreeMap<usize, Log>,
     /// Every position that any server ever appended.
     pub appended: Vec<(usize, Position)>,
     /// Every position that any server ever applied.
@@ -84,7 +84,7 @@ impl Logs {
     /// A server starts with the content of its disk.
     pub(super) fn recovered(&mut self, node: usize, snapshot: Option<u64>, records: &[(u64, Bytes)]) {
         let base = snapshot.map_or(Some(ORIGIN), |index| self.base(index));
-        self.of.insert(node, Log { base, records: BTreeMap::new() });
+        self.by_node.insert(node, Log { base, records: BTreeMap::new() });
         self.append(node, records);
     }
 
@@ -100,15 +100,15 @@ impl Logs {
         match write {
             Write::Append(records) => self.append(node, records),
             Write::Truncate(from) => {
-                self.of.entry(node).or_default().records.split_off(from);
+                self.by_node.entry(node).or_default().records.split_off(from);
             }
             Write::Install(snapshot) => {
                 let base = self.base(snapshot.index.0);
-                self.of.insert(node, Log { base, records: BTreeMap::new() });
+                self.by_node.insert(node, Log { base, records: BTreeMap::new() });
             }
             Write::Compact(snapshot) => {
                 let agreed = self.agreed.get(&snapshot.index.0).copied();
-                let log = self.of.entry(node).or_default();
+                let log = self.by_node.entry(node).or_default();
                 log.base = log.position(snapshot.index.0).or(agreed);
                 // The compacted records are removed only after they were seen as applied: they are applied before the
                 // view is published.
@@ -124,7 +124,7 @@ impl Logs {
 
     fn append(&mut self, node: usize, records: &[(u64, Bytes)]) {
         let Some((first, _)) = records.first() else { return };
-        let log = self.of.entry(node).or_default();
+        let log = self.by_node.entry(node).or_default();
         log.records.split_off(first);
         for (index, record) in records {
             let Some(before) = index.checked_sub(1).and_then(|before| log.position(before)) else { return };
@@ -138,8 +138,8 @@ impl Logs {
     }
 
     /// A server's view shows that it has applied everything up to `applied`.
-    fn showed(&mut self, node: usize, from: u64, applied: u64, now: u64) {
-        let Some(log) = self.of.get_mut(&node).filter(|_| from < applied) else { return };
+    fn applied_up_to(&mut self, node: usize, from: u64, applied: u64, now: u64) {
+        let Some(log) = self.by_node.get_mut(&node).filter(|_| from < applied) else { return };
         for (position, record) in log.records.range(from + 1..=applied).map(|(_, held)| held) {
             self.applied.push((node, *position));
             if self.agreed.contains_key(&position.index) {
@@ -160,7 +160,7 @@ impl Logs {
             return false;
         }
         let agreed = self.agreed.values().rev().find(|position| position.term < epoch).copied();
-        let log = self.of.get(&node);
+        let log = self.by_node.get(&node);
         let below = |position: &Position| log.and_then(|log| log.base).is_some_and(|base| base.index >= position.index);
         let held =
             agreed.and_then(|position| if below(&position) { Some(position) } else { log?.position(position.index) });
@@ -170,19 +170,19 @@ impl Logs {
 }
 
 impl World {
-    pub(super) fn look_at_log(&mut self, node: usize, old: &View, new: &View) {
+    pub(super) fn record_applied(&mut self, node: usize, old: &View, new: &View) {
         let now = self.now;
-        self.logs.showed(node, old.applied.0, new.applied.0, now);
+        self.logs.applied_up_to(node, old.applied.0, new.applied.0, now);
     }
 
-    pub(super) fn look_for_a_leader(&mut self, node: usize) {
+    pub(super) fn record_election(&mut self, node: usize) {
         let role = self.nodes[node].process.as_ref().and_then(|process| process.agent.role());
         let Some(status) = role.and_then(Role::replica).map(Replica::status).filter(|status| status.leading) else {
             return;
         };
         let epoch = status.epoch;
         if self.logs.elected(node, epoch) {
-            self.see(node, super::history::Sight::Elected { epoch });
+            self.observe(node, super::history::Sight::Elected { epoch });
         }
     }
 }

@@ -117,8 +117,8 @@ impl Network {
     fn look_up(&mut self, node: usize) {
         let lookups = Arc::clone(&self.lookups);
         let home = self.homes[node];
-        self.world.spawn_own(node, async move |desk| {
-            let found = dns::look_up(desk, "db").await.into_iter().flatten();
+        self.world.spawn_own(node, async move |host| {
+            let found = dns::look_up(host, "db").await.into_iter().flatten();
             lookups.lock().unwrap().extend(found.map(|(_, port)| (home, port)));
         });
     }
@@ -273,7 +273,7 @@ impl Network {
                 let process = network.world.process(end).unwrap();
                 let now = network.world.nodes[end].local_now(network.world.now);
                 let is_reported = process
-                    .desk
+                    .host
                     .state
                     .conditions()
                     .active(now)
@@ -298,7 +298,7 @@ impl Network {
     }
 
     fn restore(&mut self, server: usize, backup: Store, origin: restore::Origin) {
-        let task = async move |desk: Arc<_>| restore::restore(&*desk, &backup, &origin, "").await;
+        let task = async move |host: Arc<_>| restore::restore(&*host, &backup, &origin, "").await;
         let result = self.world.result(server, 60 * SECOND, task);
         assert!(matches!(&result, Some(Ok(warnings)) if warnings.is_empty()), "{}: {result:?}", self.context);
     }

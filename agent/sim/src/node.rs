@@ -3,10 +3,10 @@
 use super::bug::{self, Bug};
 use super::clock::Clock;
 use super::disk::ByteDisk;
-use super::host::Desk;
+use super::host::SimHost;
 use super::logs::Logs;
-use super::task::{Asked, Task, Woken};
-use super::{call, production};
+use super::task::{PendingRequest, Task, Woken};
+use super::{hub, production};
 use lictor_api::hub::Hub;
 use lictor_api::rpc::{Hello, VERSION};
 use lictor_base::rng::Rng;
@@ -121,11 +121,11 @@ pub struct Process {
     pub(super) turn_at: Option<u64>,
     /// Dials of other nodes that gossip has not answered yet: node, life and number.
     pub(super) dials: BTreeMap<Ticket, (usize, u64, u64)>,
-    pub(super) desk: Arc<Desk>,
+    pub(super) host: Arc<SimHost>,
     pub(super) tasks: BTreeMap<u64, Task>,
     pub(super) woken: Woken,
     /// The requests that tasks wait for.
-    pub(super) asks: BTreeMap<u64, Asked>,
+    pub(super) requests: BTreeMap<u64, PendingRequest>,
     /// When the hub can take the next message; it gets them in order.
     pub(super) hub_free_at: u64,
     pub(super) hub_timer: Option<u64>,
@@ -236,8 +236,8 @@ impl Node {
             agent.set_wan(pool, now);
         }
         let view = Arc::new(View::default());
-        let thresholds = call::thresholds(seed[0]);
-        let desk = Arc::new(Desk::new(Arc::clone(&facts), thresholds, rng));
+        let thresholds = hub::thresholds(seed[0]);
+        let host = Arc::new(SimHost::new(Arc::clone(&facts), thresholds, rng));
         let mut process = Process {
             local: Arc::new(agent.local_view()),
             engine: agent.role().map(|role| role.tags().engine),
@@ -252,10 +252,10 @@ impl Node {
             inbox: Default::default(),
             turn_at: None,
             dials: BTreeMap::new(),
-            desk,
+            host,
             tasks: BTreeMap::new(),
             woken: Woken::default(),
-            asks: BTreeMap::new(),
+            requests: BTreeMap::new(),
             hub_free_at: 0,
             hub_timer: None,
             files_free_at: 0,

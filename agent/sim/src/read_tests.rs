@@ -1,6 +1,6 @@
 //! Blocking queries, caches and certificates in a production cluster, in situations that random faults rarely reach.
 
-use crate::host::Desk;
+use crate::host::SimHost;
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World, call, dns};
 use lictor_api::cache::dns::DnsLookup;
@@ -34,11 +34,11 @@ impl World {
     fn finish<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &mut self,
         node: usize,
-        task: impl FnOnce(Arc<Desk>) -> F,
+        task: impl FnOnce(Arc<SimHost>) -> F,
     ) -> T {
         let output = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&output);
-        self.spawn_own(node, |desk| futures_util::FutureExt::map(task(desk), move |value| *lock(&slot) = Some(value)));
+        self.spawn_own(node, |host| futures_util::FutureExt::map(task(host), move |value| *lock(&slot) = Some(value)));
         self.run_until(60 * SECOND, |_| lock(&output).is_some());
         lock(&output).take().expect("the task ends")
     }
@@ -46,7 +46,7 @@ impl World {
     pub(super) fn read(&mut self, node: usize, token: Token, target: &str, cache_control: &str) -> Reply {
         let request =
             Call { token: token.secret(), cache_control: cache_control.into(), ..call(Method::Get, target, "") };
-        self.finish(node, async move |desk| dispatch::serve(&*desk, &request).await.0)
+        self.finish(node, async move |host| dispatch::serve(&*host, &request).await.0)
     }
 
     pub(super) fn manage(&mut self, method: Method, target: &str, body: &str) {
@@ -62,9 +62,9 @@ impl World {
     /// The number of instances, or `None` for SERVFAIL; and whether that took a request.
     pub(super) fn resolve(&mut self, node: usize, service: &str) -> (Option<usize>, bool) {
         let service = service.to_owned();
-        self.finish(node, async move |desk| {
-            let start = desk.now();
-            (dns::look_up(Arc::clone(&desk), &service).await.map(|found| found.len()), desk.now() > start)
+        self.finish(node, async move |host| {
+            let start = host.now();
+            (dns::look_up(Arc::clone(&host), &service).await.map(|found| found.len()), host.now() > start)
         })
     }
 
@@ -75,8 +75,8 @@ impl World {
 
     fn restore(&mut self, backup: lictor_catalog::Store) {
         let token = Token::Management.secret();
-        self.finish(self.leader().unwrap(), async move |desk| {
-            port::restore::restore(&*desk, &backup, &port::restore::Origin::default(), &token).await
+        self.finish(self.leader().unwrap(), async move |host| {
+            port::restore::restore(&*host, &backup, &port::restore::Origin::default(), &token).await
         })
         .unwrap();
     }
@@ -208,14 +208,14 @@ fn a_missing_name_is_cached_until_it_is_registered_or_the_servers_are_lost() {
 #[test]
 fn random_names_make_few_requests_and_keep_no_real_name_out() {
     let mut world = cluster(0);
-    let (requests, real) = world.finish(CLIENT, async |desk| {
+    let (requests, real) = world.finish(CLIENT, async |host| {
         let mut requests = 0;
         for name in 0..5000 {
-            let start = desk.now();
-            assert_eq!(dns::look_up(Arc::clone(&desk), &format!("x{name}")).await.map(|found| found.len()), Some(0));
-            requests += usize::from(desk.now() > start);
+            let start = host.now();
+            assert_eq!(dns::look_up(Arc::clone(&host), &format!("x{name}")).await.map(|found| found.len()), Some(0));
+            requests += usize::from(host.now() > start);
         }
-        (requests, dns::look_up(desk, "web").await.map(|found| found.len()))
+        (requests, dns::look_up(host, "web").await.map(|found| found.len()))
     });
     assert!(requests < 300, "{requests}");
     assert_eq!(real, Some(1));
@@ -243,7 +243,7 @@ fn the_dns_of_a_server_honours_its_token_and_max_stale() {
     world.run(6 * SECOND);
     assert_eq!([0, 1].map(|server| world.resolve(server, "web").0), [None, Some(1)], "only the first has a max_stale");
     for (token, expected) in [(Token::Expiring, Some(0)), (Token::Temporary(0), None)] {
-        world.process(1).unwrap().desk.speakers().set_tokens(|tokens| tokens.dns = token.secret().into());
+        world.process(1).unwrap().host.speakers().set_tokens(|tokens| tokens.dns = token.secret().into());
         assert_eq!(world.resolve(1, "web").0, expected);
     }
 }
@@ -264,8 +264,8 @@ fn the_certificate_of_a_service_is_replaced_after_a_rotation() {
 fn rows_of_another_datacenter_keep_the_age_of_their_server() {
     let mut world = World::federated(Setup::new(Algorithm::Raft, 1, 3, 1), 2);
     let is_fresh = |world: &mut World, node, max_age| {
-        world.finish(node, async move |desk| {
-            let lookup = DnsLookup::new(&*desk, &desk.state, Duration::from_secs(max_age));
+        world.finish(node, async move |host| {
+            let lookup = DnsLookup::new(&*host, &host.state, Duration::from_secs(max_age));
             Some(lookup.fetch_remote("dc2", &Scope::Service("consul".into())).await.ok()??.fresh_version().is_some())
         })
     };
@@ -275,9 +275,9 @@ fn rows_of_another_datacenter_keep_the_age_of_their_server() {
     world.crash(5, false);
     world.run(60 * SECOND);
     assert_eq!([0, CLIENT].map(|node| is_fresh(&mut world, node, 90)), [Some(false); 2]);
-    let shared = world.finish(CLIENT, async |desk| {
+    let shared = world.finish(CLIENT, async |host| {
         let succeeds = async |max_age| {
-            let lookup = DnsLookup::new(&*desk, &desk.state, Duration::from_secs(max_age));
+            let lookup = DnsLookup::new(&*host, &host.state, Duration::from_secs(max_age));
             lookup.fetch_remote("dc2", &Scope::Service("consul".into())).await.is_ok()
         };
         futures_util::future::join(succeeds(90), succeeds(30)).await

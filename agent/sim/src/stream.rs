@@ -1,8 +1,8 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP is.
 
-use super::host::{Desk, decoded};
+use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use bytes::Bytes;
 use lictor_api::rpc::views::{self, Duplex, Update};
 use lictor_api::rpc::{self, Failed};
@@ -44,8 +44,8 @@ pub(super) struct Pipes {
 
 impl Pipes {
     /// The server's end.
-    pub(super) fn accept(self, desk: &Desk, client: IpAddr) -> StreamEnd {
-        StreamEnd { peer: client, outbox: Arc::clone(&desk.outbox), outgoing: self.responses, incoming: self.requests }
+    pub(super) fn accept(self, host: &SimHost, client: IpAddr) -> StreamEnd {
+        StreamEnd { peer: client, outbox: Arc::clone(&host.outbox), outgoing: self.responses, incoming: self.requests }
     }
 }
 
@@ -106,7 +106,7 @@ impl Duplex<Bytes, views::Request> for StreamEnd {
     }
 }
 
-impl Subscriber for Desk {
+impl Subscriber for SimHost {
     type Stream = StreamEnd;
 
     async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<StreamEnd>, Failed> {
@@ -122,17 +122,17 @@ impl Subscriber for Desk {
 impl World {
     pub(super) fn send_frames(&mut self, from: usize, outbox: &Outbox) {
         for (peer, pipe) in std::mem::take(&mut *lock(outbox)) {
-            if let Some(to) = self.owner(peer) {
+            if let Some(to) = self.node_at(peer) {
                 let delay = self.net.way(&mut self.rng);
-                self.at(self.now + delay, to, Happening::Frame { from, pipe });
+                self.schedule(self.now + delay, to, SimEvent::Frame { from, pipe });
             }
         }
     }
 
     /// Delivers the oldest frame in flight, so that the order holds whatever the delays are.
-    pub(super) fn frame(&mut self, node: usize, from: usize, pipe: Pipe) {
+    pub(super) fn deliver_frame(&mut self, node: usize, from: usize, pipe: Pipe) {
         if !self.net.reaches(from, node) || self.net.lost(&mut self.rng) {
-            return self.at(self.now + RESEND, node, Happening::Frame { from, pipe });
+            return self.schedule(self.now + RESEND, node, SimEvent::Frame { from, pipe });
         }
         lock(&pipe).arrived += 1;
         if let Some(waker) = lock(&pipe).receiver.take() {

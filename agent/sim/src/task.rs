@@ -1,11 +1,11 @@
 //! A minimal executor: it polls the futures of handlers and background tasks, and carries out their requests.
 
 use super::bug;
-use super::call::Message;
 use super::discovery::ProbeResult;
-use super::host::{Ask, Desk, Given};
-use super::rpc::Asker;
-use super::world::{Happening, MS, World};
+use super::host::{SimHost, TaskRequest, TaskResponse};
+use super::hub::Message;
+use super::rpc::Requester;
+use super::world::{MS, SimEvent, World};
 use bytes::Bytes;
 use lictor_api::call::{Act, Call, Reply};
 use lictor_api::host::Host;
@@ -32,13 +32,13 @@ pub(super) enum Origin {
     /// The client of the operation with this number.
     Client(usize),
     /// Another agent.
-    Remote(Asker),
+    Remote(Requester),
     /// The agent itself.
     Own,
 }
 
 /// The result of a task.
-pub(super) enum End {
+pub(super) enum TaskOutput {
     Reply(Reply),
     Response(Bytes),
     Refusal(String),
@@ -51,7 +51,7 @@ pub(super) enum End {
 /// A task and its caller.
 pub(super) struct Task {
     pub(super) origin: Origin,
-    future: Pin<Box<dyn Future<Output = End> + Send>>,
+    future: Pin<Box<dyn Future<Output = TaskOutput> + Send>>,
     waker: Waker,
 }
 
@@ -70,7 +70,7 @@ impl Wake for TaskWaker {
 }
 
 /// A request that a task waits for.
-pub(super) struct Asked {
+pub(super) struct PendingRequest {
     pub(super) task: u64,
     pub(super) awaited: Awaited,
     /// Whether a response from another datacenter has begun.
@@ -98,13 +98,13 @@ pub(super) fn nanos(span: Duration) -> u64 {
 
 impl World {
     /// Starts a task.
-    pub(super) fn spawn<F>(&mut self, node: usize, origin: Origin, task: impl FnOnce(Arc<Desk>) -> F)
+    pub(super) fn spawn<F>(&mut self, node: usize, origin: Origin, task: impl FnOnce(Arc<SimHost>) -> F)
     where
-        F: Future<Output = End> + Send + 'static,
+        F: Future<Output = TaskOutput> + Send + 'static,
     {
-        let Some(process) = self.running(node) else { return };
-        let future = Box::pin(task(Arc::clone(&process.desk)));
-        let number = process.desk.number();
+        let Some(process) = self.process_mut(node) else { return };
+        let future = Box::pin(task(Arc::clone(&process.host)));
+        let number = process.host.next_id();
         let waker = Waker::from(Arc::new(TaskWaker { woken: Arc::clone(&process.woken), task: number }));
         waker.wake_by_ref();
         process.tasks.insert(number, Task { origin, future, waker });
@@ -120,96 +120,105 @@ impl World {
 
     /// Answers a client.
     pub(super) fn serve(&mut self, node: usize, op: usize, call: Call) {
-        self.spawn(node, Origin::Client(op), async move |desk| {
-            let (reply, _) = lictor_api::dispatch::serve(&*desk, &call).await;
-            End::Reply(answer::finish(reply, Host::facts(&*desk)))
+        self.spawn(node, Origin::Client(op), async move |host| {
+            let (reply, _) = lictor_api::dispatch::serve(&*host, &call).await;
+            TaskOutput::Reply(answer::finish(reply, Host::facts(&*host)))
         });
     }
 
     fn poll(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].local_now(self.now);
         let unix_ms = self.nodes[node].unix_ms(self.now);
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         let Some(mut task) = process.tasks.remove(&number) else { return };
-        process.desk.show(now, unix_ms, process);
+        process.host.refresh(now, unix_ms, process);
         let polled = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
-        let asked = process.desk.asked();
-        let told = process.desk.told();
+        let requests = process.host.take_requests();
+        let events = process.host.take_events();
         let origin = task.origin;
         if polled.is_pending() {
             process.tasks.insert(number, task);
         }
-        let outbox = process.desk.outbox.clone();
+        let outbox = process.host.outbox.clone();
         self.send_frames(node, &outbox);
-        for event in told {
-            self.take(node, Lane::Probes, event);
+        for event in events {
+            self.deliver(node, Lane::Probes, event);
         }
-        for (id, ask) in asked {
-            self.ask(node, number, id, ask);
+        for (id, task_request) in requests {
+            self.start_request(node, number, id, task_request);
         }
-        if let std::task::Poll::Ready(end) = polled {
-            self.end(node, origin, end);
+        if let std::task::Poll::Ready(output) = polled {
+            self.finish_task(node, origin, output);
         }
     }
 
-    fn end(&mut self, node: usize, origin: Origin, end: End) {
-        match (origin, end) {
-            (Origin::Client(op), End::Reply(reply)) => self.client_answered(op, reply),
-            (Origin::Remote(asker), End::Response(response)) => self.respond(node, asker, Ok(response)),
-            (Origin::Remote(asker), End::Refusal(why)) => self.respond(node, asker, Err(Failed::Refused(why))),
-            (_, End::Probe(number, result)) => self.probe_ended(number, result),
-            (_, End::Event(event)) => {
+    fn finish_task(&mut self, node: usize, origin: Origin, output: TaskOutput) {
+        match (origin, output) {
+            (Origin::Client(op), TaskOutput::Reply(reply)) => self.record_response(op, reply),
+            (Origin::Remote(requester), TaskOutput::Response(response)) => self.respond(node, requester, Ok(response)),
+            (Origin::Remote(requester), TaskOutput::Refusal(why)) => {
+                self.respond(node, requester, Err(Failed::Refused(why)))
+            }
+            (_, TaskOutput::Probe(number, result)) => self.probe_ended(number, result),
+            (_, TaskOutput::Event(event)) => {
                 let event = match *event {
                     Event::Pushed { ticket, result } => {
                         Event::Pushed { ticket, result: bug::pushed(self.setup.bug, result) }
                     }
                     event => event,
                 };
-                self.take(node, Lane::Probes, event);
+                self.deliver(node, Lane::Probes, event);
             }
             _ => {}
         }
     }
 
     /// Carries out a task's request.
-    fn ask(&mut self, node: usize, task: u64, id: u64, ask: Ask) {
+    fn start_request(&mut self, node: usize, task: u64, id: u64, task_request: TaskRequest) {
         let now = self.nodes[node].local_now(self.now);
-        let awaited = match &ask {
-            Ask::Write(..) | Ask::ReadIndex(_) | Ask::Act(..) => Awaited::Agent,
-            Ask::Reach(index, _) => Awaited::Index(*index),
-            Ask::Wait(..) => Awaited::Hub,
-            Ask::Pause(_) => Awaited::Pause,
-            Ask::Remote { to, .. } => self.remote(to.ip()),
+        let awaited = match &task_request {
+            TaskRequest::Write(..) | TaskRequest::ReadIndex(_) | TaskRequest::Act(..) => Awaited::Agent,
+            TaskRequest::Reach(index, _) => Awaited::Index(*index),
+            TaskRequest::Wait(..) => Awaited::Hub,
+            TaskRequest::Pause(_) => Awaited::Pause,
+            TaskRequest::Remote { to, .. } => self.awaited_peer(to.ip()),
         };
-        let Some(process) = self.running(node) else { return };
-        process.asks.insert(id, Asked { task, awaited, is_arriving: false });
-        match ask {
-            Ask::Write(command, deadline) => self.ask_agent(node, id, deadline, Event::Write { ticket: id, command }),
-            Ask::ReadIndex(deadline) => self.ask_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
-            Ask::Act(Act::Join(names), deadline) => {
-                self.ask_agent(node, id, deadline, Event::Join { addresses: self.resolve_hosts(&names), ticket: id });
+        let Some(process) = self.process_mut(node) else { return };
+        process.requests.insert(id, PendingRequest { task, awaited, is_arriving: false });
+        match task_request {
+            TaskRequest::Write(command, deadline) => {
+                self.send_to_agent(node, id, deadline, Event::Write { ticket: id, command })
             }
-            Ask::Act(Act::JoinConfigured(names), deadline) => {
+            TaskRequest::ReadIndex(deadline) => self.send_to_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
+            TaskRequest::Act(Act::Join(names), deadline) => {
+                self.send_to_agent(
+                    node,
+                    id,
+                    deadline,
+                    Event::Join { addresses: self.resolve_hosts(&names), ticket: id },
+                );
+            }
+            TaskRequest::Act(Act::JoinConfigured(names), deadline) => {
                 self.nodes[node].join_rounds.push(self.now);
-                self.ask_agent(
+                self.send_to_agent(
                     node,
                     id,
                     deadline,
                     Event::JoinConfigured { addresses: self.resolve_hosts(&names), ticket: id },
                 );
             }
-            Ask::Act(Act::JoinWan { names, .. }, deadline) => {
+            TaskRequest::Act(Act::JoinWan { names, .. }, deadline) => {
                 let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
-                self.ask_agent(node, id, deadline, Event::Wan(WanEvent::Join { addresses, ticket: id }));
+                self.send_to_agent(node, id, deadline, Event::Wan(WanEvent::Join { addresses, ticket: id }));
             }
-            Ask::Act(act, deadline) => self.ask_agent(node, id, deadline, Event::Act { ticket: id, act }),
-            Ask::Reach(_, deadline) => self.due_at(node, id, deadline),
-            Ask::Pause(span) => self.due_at(node, id, now + span),
-            Ask::Wait(read, until) => match Waiter::of(&read, id, now) {
-                Some(waiter) => self.tell_hub(node, Message::Wait(Waiter { deadline: until, ..waiter })),
-                None => self.give(node, id, Given::Found(Err(Unheard::Stopped))),
+            TaskRequest::Act(act, deadline) => self.send_to_agent(node, id, deadline, Event::Act { ticket: id, act }),
+            TaskRequest::Reach(_, deadline) => self.schedule_deadline(node, id, deadline),
+            TaskRequest::Pause(span) => self.schedule_deadline(node, id, now + span),
+            TaskRequest::Wait(read, until) => match Waiter::of(&read, id, now) {
+                Some(waiter) => self.send_to_hub(node, Message::Wait(Waiter { deadline: until, ..waiter })),
+                None => self.complete_request(node, id, TaskResponse::Found(Err(Unheard::Stopped))),
             },
-            Ask::Remote { to, request, timeout } => self.request(node, id, to, request, nanos(timeout)),
+            TaskRequest::Remote { to, request, timeout } => self.send_request(node, id, to, request, nanos(timeout)),
         }
     }
 
@@ -219,58 +228,58 @@ impl World {
         found.take(JOIN_ADDRESSES_MAX).collect()
     }
 
-    fn ask_agent(&mut self, node: usize, id: u64, deadline: Instant, event: Event) {
-        self.take(node, Lane::Calls, event);
-        self.due_at(node, id, deadline);
+    fn send_to_agent(&mut self, node: usize, id: u64, deadline: Instant, event: Event) {
+        self.deliver(node, Lane::Calls, event);
+        self.schedule_deadline(node, id, deadline);
     }
 
-    fn due_at(&mut self, node: usize, id: u64, deadline: Instant) {
+    fn schedule_deadline(&mut self, node: usize, id: u64, deadline: Instant) {
         let when = self.nodes[node].clock.when(deadline);
-        self.at(when, node, Happening::Due { id });
+        self.schedule(when, node, SimEvent::Deadline { id });
     }
 
     /// Fails a request whose deadline has passed.
-    pub(super) fn due(&mut self, node: usize, id: u64) {
-        let Some(asked) = self.running(node).and_then(|process| process.asks.get(&id)) else { return };
-        let given = match asked.awaited {
-            Awaited::Agent => Given::Answer(Answer::Unknown),
-            Awaited::Index(_) => Given::Reached(false),
-            Awaited::Hub => Given::Found(Err(Unheard::Stopped)),
-            Awaited::Pause => Given::Paused,
-            Awaited::Remote { .. } => Given::Remote(Err(Failed::Lost)),
+    pub(super) fn handle_deadline(&mut self, node: usize, id: u64) {
+        let Some(pending) = self.process_mut(node).and_then(|process| process.requests.get(&id)) else { return };
+        let response = match pending.awaited {
+            Awaited::Agent => TaskResponse::Answer(Answer::Unknown),
+            Awaited::Index(_) => TaskResponse::Reached(false),
+            Awaited::Hub => TaskResponse::Found(Err(Unheard::Stopped)),
+            Awaited::Pause => TaskResponse::Paused,
+            Awaited::Remote { .. } => TaskResponse::Remote(Err(Failed::Lost)),
         };
-        self.give(node, id, given);
+        self.complete_request(node, id, response);
     }
 
     /// Passes a result to the task that waits for it. A late one is dropped.
-    pub(super) fn give(&mut self, node: usize, id: u64, given: Given) {
-        let Some(process) = self.running(node) else { return };
-        if process.asks.remove(&id).is_some() {
-            process.desk.give(id, given);
+    pub(super) fn complete_request(&mut self, node: usize, id: u64, response: TaskResponse) {
+        let Some(process) = self.process_mut(node) else { return };
+        if process.requests.remove(&id).is_some() {
+            process.host.complete(id, response);
             self.poll_woken(node);
         }
     }
 
-    fn waiting(&mut self, node: usize, so: impl Fn(&Awaited) -> bool) -> Vec<u64> {
-        let Some(process) = self.running(node) else { return Vec::new() };
-        process.asks.iter().filter(|(_, asked)| so(&asked.awaited)).map(|(id, _)| *id).collect()
+    fn pending_requests(&mut self, node: usize, matches: impl Fn(&Awaited) -> bool) -> Vec<u64> {
+        let Some(process) = self.process_mut(node) else { return Vec::new() };
+        process.requests.iter().filter(|(_, pending)| matches(&pending.awaited)).map(|(id, _)| *id).collect()
     }
 
     /// Wakes the tasks that wait for an index which the view has now reached.
-    pub(super) fn applied(&mut self, node: usize) {
-        let Some(applied) = self.running(node).map(|process| process.view.applied) else { return };
-        for id in self.waiting(node, |awaited| matches!(awaited, Awaited::Index(index) if *index <= applied)) {
-            self.give(node, id, Given::Reached(true));
+    pub(super) fn wake_index_waiters(&mut self, node: usize) {
+        let Some(applied) = self.process_mut(node).map(|process| process.view.applied) else { return };
+        for id in self.pending_requests(node, |awaited| matches!(awaited, Awaited::Index(index) if *index <= applied)) {
+            self.complete_request(node, id, TaskResponse::Reached(true));
         }
     }
 
     /// Wakes all pausing tasks after a change of leader or servers.
     pub(super) fn leadership_changed(&mut self, node: usize) {
-        let Some(process) = self.running(node) else { return };
-        process.desk.leadership_changed();
-        for id in self.waiting(node, |awaited| *awaited == Awaited::Pause) {
+        let Some(process) = self.process_mut(node) else { return };
+        process.host.leadership_changed();
+        for id in self.pending_requests(node, |awaited| *awaited == Awaited::Pause) {
             let wait = self.rng.below(MS / 10);
-            self.at(self.now + wait, node, Happening::Due { id });
+            self.schedule(self.now + wait, node, SimEvent::Deadline { id });
         }
     }
 
@@ -278,7 +287,7 @@ impl World {
     pub fn give_up(&mut self, op: usize) {
         let node = self.history[op].node;
         if self.history[op].ended.is_none() {
-            self.client_lost(op);
+            self.record_lost_response(op);
             self.abandon(node, Origin::Client(op));
         }
     }
@@ -286,16 +295,22 @@ impl World {
     /// Drops the task of a client or an agent that went away, and its pending requests.
     pub(super) fn abandon(&mut self, node: usize, origin: Origin) {
         let life = self.nodes[node].life;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         let Some((&number, _)) = process.tasks.iter().find(|(_, task)| task.origin == origin) else { return };
         process.tasks.remove(&number);
-        let asks: Vec<(u64, Asked)> = process.asks.extract_if(.., |_, asked| asked.task == number).collect();
-        for (id, Asked { awaited, .. }) in asks {
+        let requests: Vec<(u64, PendingRequest)> =
+            process.requests.extract_if(.., |_, pending| pending.task == number).collect();
+        for (id, PendingRequest { awaited, .. }) in requests {
             match awaited {
-                Awaited::Hub => self.tell_hub(node, Message::Cancel(id)),
+                Awaited::Hub => self.send_to_hub(node, Message::Cancel(id)),
                 Awaited::Remote { to, life: theirs } if to < self.nodes.len() => {
-                    let way = self.net.way(&mut self.rng);
-                    self.at_life(self.now + way, to, theirs, Happening::Abandoned(Asker { node, life, id }));
+                    let latency = self.net.way(&mut self.rng);
+                    self.schedule_for_process(
+                        self.now + latency,
+                        to,
+                        theirs,
+                        SimEvent::Abandoned(Requester { node, life, id }),
+                    );
                 }
                 _ => {}
             }

@@ -2,7 +2,7 @@
 //! identity.
 
 use super::federation;
-use super::host::{Desk, decoded};
+use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use bytes::Bytes;
@@ -74,12 +74,12 @@ pub(super) fn leaf(request: &Certify, view: &View, unix_ms: u64) -> Option<Reply
     Some(connect::signed(&certificate, view.applied, Duration::from_secs(72 * 3600)))
 }
 
-pub(super) fn sign(server: &Desk, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
+pub(super) fn sign(server: &SimHost, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
     let (root, identity) = enrol::issuer(server, request)?;
     Ok(rpc::encode(&Certificate { root: root.id.clone(), identity, expires_ms: server.unix_ms() + LIFE_MS }))
 }
 
-impl AgentCertificate for Desk {
+impl AgentCertificate for SimHost {
     async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
         let response =
             self.remote(server, Request::Certificate(request), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
@@ -105,26 +105,26 @@ impl World {
     /// Has a server propose a new root, as a request to configure the CA would.
     #[doc(hidden)]
     pub fn rotate_root(&mut self, server: usize) {
-        self.spawn_own(server, async |desk| {
-            let Some(active) = desk.view().store.authority().cloned() else { return };
+        self.spawn_own(server, async |host| {
+            let Some(active) = host.view().store.authority().cloned() else { return };
             let successor = Successor {
                 predecessor: active.id.clone(),
-                root: Authority { trust_domain: active.trust_domain, ..root(desk.secret()) },
+                root: Authority { trust_domain: active.trust_domain, ..root(host.secret()) },
                 cross_signed: Bytes::new(),
-                trust_predecessor_until_ms: desk.unix_ms() + 2 * LIFE_MS,
+                trust_predecessor_until_ms: host.unix_ms() + 2 * LIFE_MS,
             };
             let signing = active.signing.clone();
             let successor = Some(successor);
             let update = CaUpdate { signing, config: String::new(), forced: false, successor };
             let command = Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)));
-            desk.write(command, desk.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
+            host.write(command, host.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
         });
     }
 
     /// The ids of the CAs that a running server trusts, the one that signs first.
     #[doc(hidden)]
     pub fn trusted_roots(&self, server: usize) -> Vec<Bytes> {
-        self.process(server).map(|process| lock(&process.desk.tls).trusted.clone()).unwrap_or_default()
+        self.process(server).map(|process| lock(&process.host.tls).trusted.clone()).unwrap_or_default()
     }
 
     /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
@@ -141,7 +141,7 @@ impl World {
         }
         let peer = match process.filter(|process| process.facts.config.tls.auto_encrypt.take) {
             Some(_) if agent.is_multiple_of(2) => Peer::Client,
-            Some(process) => Peer::Agent(lock(&process.desk.tls).certificate.identity.clone()),
+            Some(process) => Peer::Agent(lock(&process.host.tls).certificate.identity.clone()),
             None => Peer::Server,
         };
         // A request can arrive after its sender has crashed.
@@ -165,8 +165,8 @@ impl World {
         if !agent.facts.config.tls.auto_encrypt.take {
             return true;
         }
-        let trusted = lock(&server.desk.tls).trusted.clone();
-        let Certificate { root, expires_ms, .. } = &lock(&agent.desk.tls).certificate;
+        let trusted = lock(&server.host.tls).trusted.clone();
+        let Certificate { root, expires_ms, .. } = &lock(&agent.host.tls).certificate;
         trusted.contains(root) && now_ms < *expires_ms
     }
 
@@ -174,7 +174,7 @@ impl World {
     pub(super) fn handshake(&mut self, agent: usize, server: usize) -> bool {
         let trusted = self.trusts(server, agent);
         if let Some(process) = self.process(agent).filter(|_| !trusted) {
-            let mut tls = lock(&process.desk.tls);
+            let mut tls = lock(&process.host.tls);
             tls.rejected = true;
             if let Some(waker) = tls.renewal.take() {
                 waker.wake();

@@ -1,7 +1,7 @@
 //! Counts what the servers send and receive. Sizes are payloads, without the framing of UDP, TCP, TLS and HTTP/2.
 
 use super::rpc::Request;
-use super::world::{Happening, SECOND, World};
+use super::world::{SECOND, SimEvent, World};
 use lictor_base::sync::lock;
 use lictor_core::effect::Effect;
 use lictor_core::event::Event;
@@ -34,21 +34,21 @@ impl Load {
 pub(super) type Traffic = BTreeMap<u64, Load>;
 
 impl World {
-    pub(super) fn count_arrival(&mut self, node: usize, what: &Happening) {
+    pub(super) fn count_arrival(&mut self, node: usize, arrival: &SimEvent) {
         let at_server = self.nodes[node].server && self.nodes[node].process.is_some();
-        match what {
-            Happening::Asked { request: Request::Unary { body, .. }, .. } if at_server => {
+        match arrival {
+            SimEvent::Request { request: Request::Unary { body, .. }, .. } if at_server => {
                 self.count_port(1, body.len())
             }
-            Happening::Asked { .. } if at_server => self.count_port(1, 0),
+            SimEvent::Request { .. } if at_server => self.count_port(1, 0),
             // Only servers answer requests, and every stream has a server at one end.
-            Happening::Answered { answer: Ok(body), .. } => self.count_port(0, body.len()),
-            Happening::Frame { pipe, .. } => {
+            SimEvent::Response { answer: Ok(body), .. } => self.count_port(0, body.len()),
+            SimEvent::Frame { pipe, .. } => {
                 let size = lock(pipe).next_size();
                 self.count_port(u64::from(at_server && size > 0), size);
             }
-            Happening::Dialled { body, .. } if at_server => self.count_gossip(body.len()),
-            Happening::Take(_, event) if at_server => {
+            SimEvent::GossipRequest { body, .. } if at_server => self.count_gossip(body.len()),
+            SimEvent::Deliver(_, event) if at_server => {
                 if let Event::Packet { bytes, .. } | Event::GossipAnswered { answer: Ok(bytes), .. } = &**event {
                     self.count_gossip(bytes.len());
                 }

@@ -1,7 +1,7 @@
 //! Clients that watch the passing instances of `web` at every agent, as load balancers do.
 
 use super::client::call;
-use super::host::Desk;
+use super::host::SimHost;
 use super::production::Token;
 use super::world::{SECOND, World};
 use lictor_api::call::{Call, Method, Source};
@@ -59,7 +59,7 @@ impl World {
             let key = (node, self.nodes[node].life, target);
             let Some(result) = watchers.results.get(&key) else {
                 let result = Arc::clone(watchers.results.entry(key).or_default());
-                self.spawn_own(node, async move |desk| watch(&desk, target, &result).await);
+                self.spawn_own(node, async move |host| watch(&host, target, &result).await);
                 continue;
             };
             let now = self.now;
@@ -73,17 +73,17 @@ impl World {
     }
 }
 
-async fn watch(desk: &Desk, target: &str, result: &Mutex<Instances>) {
+async fn watch(host: &SimHost, target: &str, result: &Mutex<Instances>) {
     let mut read = Call { token: Token::of_service("web").secret(), ..call(Method::Get, target, "") };
     let mut cursor = Cursor::new(Backoff::new(Duration::from_millis(200), Duration::from_secs(1)));
     let mut feed = None;
     loop {
-        desk.pause(cursor.delay(), desk.leadership()).await;
+        host.pause(cursor.delay(), host.leadership()).await;
         let mut request = read.clone();
         if let Some(index) = cursor.index() {
             request.params.push("index", index.to_string());
         }
-        let (reply, _) = serve(desk, &request).await;
+        let (reply, _) = serve(host, &request).await;
         if let Some(Source::Watch(subscription)) = reply.stream {
             read = subscription.watches[0].read.clone();
             feed = Some(Feed::new(1, *subscription));
@@ -94,7 +94,7 @@ async fn watch(desk: &Desk, target: &str, result: &Mutex<Instances>) {
                 None => *lock(result) = instances(&serde_json::from_slice(&reply.body).expect("JSON")),
             }
         } else {
-            cursor.fail(&mut desk.rng());
+            cursor.fail(&mut host.rng());
         }
     }
 }

@@ -1,15 +1,15 @@
 //! The simulated cluster: its clock, its queue of events, and the turns of each node's agent.
 
 use super::bug::{self, Bug};
-use super::call::Message;
 use super::clock::Clock;
 use super::discovery::Discovery;
 use super::disk::ByteDisk;
 use super::history::{Op, Seen, Sight};
+use super::hub::Message;
 use super::logs::Logs;
 use super::net::Net;
 use super::node::{Node, Process};
-use super::rpc::{Asker, Request};
+use super::rpc::{Request, Requester};
 use super::stream::Pipe;
 use super::task::Origin;
 use super::trace::Trace;
@@ -67,9 +67,9 @@ impl Setup {
 }
 
 /// An event in the simulated world, for one node.
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     /// An event reaches the agent's mailbox.
-    Take(Lane, Box<Event>),
+    Deliver(Lane, Box<Event>),
     /// The agent's thread checks its mailbox and its clock.
     Turn,
     /// The disk finishes its transaction, or tries again.
@@ -79,18 +79,18 @@ pub(super) enum Happening {
     Hub(Message),
     HubTimer,
     /// A request arrives at the server port.
-    Asked {
-        asker: Asker,
+    Request {
+        requester: Requester,
         request: Request,
     },
     /// The response to a request arrives, or its failure.
-    Answered {
+    Response {
         id: u64,
         answer: Result<Bytes, Failed>,
     },
     /// A response that was delayed by a partition.
-    Respond {
-        asker: Asker,
+    ResendResponse {
+        requester: Requester,
         response: Result<Bytes, Failed>,
     },
     /// A request fails, unless its response is arriving.
@@ -98,7 +98,7 @@ pub(super) enum Happening {
         id: u64,
     },
     /// The agent that sent the request no longer waits.
-    Abandoned(Asker),
+    Abandoned(Requester),
     /// Checks whether the connection of a call is still alive.
     KeepAlive {
         id: u64,
@@ -106,16 +106,16 @@ pub(super) enum Happening {
         unanswered: bool,
     },
     /// TCP repeats a request that a partition has held up.
-    Resend {
+    ResendRequest {
         id: u64,
         request: Request,
     },
     /// The deadline of a task's request has passed.
-    Due {
+    Deadline {
         id: u64,
     },
     /// A gossip request arrives over TCP.
-    Dialled {
+    GossipRequest {
         from: usize,
         life: u64,
         dial: u64,
@@ -127,7 +127,7 @@ pub(super) enum Happening {
         pipe: Pipe,
     },
     /// An unreachable peer may be tried again.
-    Rest(consensus::EngineId),
+    BackoffEnded(consensus::EngineId),
     /// Starts a process if none is running then.
     Start,
 }
@@ -159,9 +159,9 @@ pub struct World {
     /// The name server.
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
     /// Breaks ties between events of the same time, so that they run in the order in which they were scheduled.
-    seq: u64,
+    sequence: u64,
     /// By time and sequence number: the node, its `life` (0 for any process), and the event.
-    queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
+    queue: BTreeMap<(u64, u64), (usize, u64, SimEvent)>,
     pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
     /// Number of published views.
     pub(super) publications: u64,
@@ -196,7 +196,7 @@ impl World {
             firewalled: BTreeSet::new(),
             setup,
             hosts: BTreeMap::new(),
-            seq: 0,
+            sequence: 0,
             queue: BTreeMap::new(),
             leaders_seen: BTreeSet::new(),
             publications: 0,
@@ -213,35 +213,35 @@ impl World {
     }
 
     /// Schedules an event for the node's current process. It is dropped if that process ends first.
-    pub(super) fn at(&mut self, when: u64, node: usize, what: Happening) {
+    pub(super) fn schedule(&mut self, when: u64, node: usize, event: SimEvent) {
         let life = self.nodes[node].life;
-        self.seq += 1;
-        self.queue.insert((when.max(self.now), self.seq), (node, life, what));
+        self.sequence += 1;
+        self.queue.insert((when.max(self.now), self.sequence), (node, life, event));
     }
 
     /// Schedules an event for any process that runs on the node then.
-    pub(super) fn at_any(&mut self, when: u64, node: usize, what: Happening) {
-        self.seq += 1;
-        self.queue.insert((when.max(self.now), self.seq), (node, 0, what));
+    pub(super) fn schedule_for_node(&mut self, when: u64, node: usize, event: SimEvent) {
+        self.sequence += 1;
+        self.queue.insert((when.max(self.now), self.sequence), (node, 0, event));
     }
 
     /// Schedules an event for one process only.
-    pub(super) fn at_life(&mut self, when: u64, node: usize, life: u64, what: Happening) {
-        self.seq += 1;
-        self.queue.insert((when.max(self.now), self.seq), (node, life, what));
+    pub(super) fn schedule_for_process(&mut self, when: u64, node: usize, life: u64, event: SimEvent) {
+        self.sequence += 1;
+        self.queue.insert((when.max(self.now), self.sequence), (node, life, event));
     }
 
-    pub(super) fn see(&mut self, node: usize, sight: Sight) {
+    pub(super) fn observe(&mut self, node: usize, sight: Sight) {
         self.seen.push(Seen { at: self.now, node, sight });
     }
 
     /// The node that has this address now.
-    pub(super) fn owner(&self, ip: IpAddr) -> Option<usize> {
+    pub(super) fn node_at(&self, ip: IpAddr) -> Option<usize> {
         let unmoved = first_owner(ip).filter(|at| self.nodes.get(*at).is_some_and(|node| node.ip == ip));
         unmoved.or_else(|| self.nodes.iter().position(|node| node.ip == ip))
     }
 
-    pub(super) fn running(&mut self, node: usize) -> Option<&mut Process> {
+    pub(super) fn process_mut(&mut self, node: usize) -> Option<&mut Process> {
         self.nodes[node].process.as_mut()
     }
 
@@ -252,7 +252,7 @@ impl World {
             if when > until {
                 break;
             }
-            let (node, life, what) = entry.remove();
+            let (node, life, event) = entry.remove();
             self.now = self.now.max(when);
             let at = &self.nodes[node];
             if life != 0 && at.life != life {
@@ -261,10 +261,10 @@ impl World {
             // A paused process loses nothing: its events wait until it resumes.
             if at.paused_until > self.now {
                 let resume = at.paused_until;
-                self.at_life(resume, node, life, what);
+                self.schedule_for_process(resume, node, life, event);
                 continue;
             }
-            self.happen(node, what);
+            self.handle_event(node, event);
             self.tick_discovery();
         }
         self.now = self.now.max(until);
@@ -274,10 +274,10 @@ impl World {
         self.run_to(self.now + span);
     }
 
-    /// Runs in steps of 10 ms until the condition holds, at most `most` ns. Returns whether it holds.
-    pub fn run_until(&mut self, most: u64, mut so: impl FnMut(&Self) -> bool) -> bool {
-        let end = self.now + most;
-        while !so(self) {
+    /// Runs in steps of 10 ms until the condition holds, at most `timeout` ns. Returns whether it holds.
+    pub fn run_until(&mut self, timeout: u64, mut condition: impl FnMut(&Self) -> bool) -> bool {
+        let end = self.now + timeout;
+        while !condition(self) {
             if self.now >= end {
                 return false;
             }
@@ -286,53 +286,53 @@ impl World {
         true
     }
 
-    fn happen(&mut self, node: usize, what: Happening) {
-        self.trace.mix(&[self.now, node as u64, what.number()]);
-        self.count_arrival(node, &what);
-        match what {
-            Happening::Start => {
+    fn handle_event(&mut self, node: usize, event: SimEvent) {
+        self.trace.mix(&[self.now, node as u64, event.number()]);
+        self.count_arrival(node, &event);
+        match event {
+            SimEvent::Start => {
                 if self.nodes[node].process.is_none() && self.nodes[node].wanted {
                     self.start(node);
                 }
             }
-            what if self.nodes[node].process.is_none() => self.nobody(node, what),
-            Happening::Take(lane, event) => self.take(node, lane, *event),
-            Happening::Turn => self.turn(node),
-            Happening::Disk => self.disk_done(node),
-            Happening::Files(ticket, writes) => self.files_done(node, ticket, writes),
-            Happening::Hub(message) => self.hub(node, message),
-            Happening::HubTimer => self.hub_timer(node),
-            Happening::Asked { asker, request } => self.asked(node, asker, request),
-            Happening::Answered { id, answer } => self.answered(node, id, answer),
-            Happening::Respond { asker, response } => self.respond(node, asker, response),
-            Happening::KeepAlive { id, unanswered } => self.keep_alive(node, id, unanswered),
-            Happening::Resend { id, request } => self.resend(node, id, request),
-            Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
-            Happening::Timeout { id } => self.time_out(node, id),
-            Happening::Due { id } => self.due(node, id),
-            Happening::Dialled { from, life, dial, body } => self.dialled(node, from, life, dial, body),
-            Happening::Frame { from, pipe } => self.frame(node, from, pipe),
-            Happening::Rest(peer) => self.rested(node, peer),
+            event if self.nodes[node].process.is_none() => self.handle_without_process(node, event),
+            SimEvent::Deliver(lane, event) => self.deliver(node, lane, *event),
+            SimEvent::Turn => self.run_turn(node),
+            SimEvent::Disk => self.finish_disk_write(node),
+            SimEvent::Files(ticket, writes) => self.finish_file_writes(node, ticket, writes),
+            SimEvent::Hub(message) => self.handle_hub_message(node, message),
+            SimEvent::HubTimer => self.hub_timer(node),
+            SimEvent::Request { requester, request } => self.handle_request(node, requester, request),
+            SimEvent::Response { id, answer } => self.handle_response(node, id, answer),
+            SimEvent::ResendResponse { requester, response } => self.respond(node, requester, response),
+            SimEvent::KeepAlive { id, unanswered } => self.keep_alive(node, id, unanswered),
+            SimEvent::ResendRequest { id, request } => self.resend(node, id, request),
+            SimEvent::Abandoned(requester) => self.abandon(node, Origin::Remote(requester)),
+            SimEvent::Timeout { id } => self.time_out(node, id),
+            SimEvent::Deadline { id } => self.handle_deadline(node, id),
+            SimEvent::GossipRequest { from, life, dial, body } => self.handle_dial(node, from, life, dial, body),
+            SimEvent::Frame { from, pipe } => self.deliver_frame(node, from, pipe),
+            SimEvent::BackoffEnded(peer) => self.allow_retry(node, peer),
         }
     }
 
     /// Passes an event to the agent, whose turn follows shortly.
-    pub(super) fn take(&mut self, node: usize, lane: Lane, event: Event) {
+    pub(super) fn deliver(&mut self, node: usize, lane: Lane, event: Event) {
         let wait = self.rng.below(MS / 10);
         let when = self.now + wait;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         process.push(lane, event);
         if process.turn_at.is_none_or(|turn| turn > when) {
             process.turn_at = Some(when);
-            self.at(when, node, Happening::Turn);
+            self.schedule(when, node, SimEvent::Turn);
         }
     }
 
     /// Runs one turn of the agent's thread.
-    fn turn(&mut self, node: usize) {
+    fn run_turn(&mut self, node: usize) {
         let now = self.nodes[node].local_now(self.now);
         let due = self.now;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         // An earlier turn replaced this one, which stayed in the queue.
         if process.turn_at.is_none_or(|turn| turn > due) {
             return;
@@ -351,22 +351,22 @@ impl World {
                 return;
             }
             self.count_effect(node, &effect);
-            self.carry_out(node, effect);
+            self.apply_effect(node, effect);
         }
-        self.look_for_a_leader(node);
-        self.next_turn(node);
+        self.record_election(node);
+        self.schedule_turn(node);
     }
 
-    fn next_turn(&mut self, node: usize) {
+    fn schedule_turn(&mut self, node: usize) {
         let now = self.nodes[node].local_now(self.now);
         let clock = self.nodes[node].clock;
-        let least = self.now + 1;
-        let Some(process) = self.running(node) else { return };
+        let earliest = self.now + 1;
+        let Some(process) = self.process_mut(node) else { return };
         let deadline = process.agent.deadline().unwrap_or(now + TURN_INTERVAL_MAX).min(now + TURN_INTERVAL_MAX);
-        let when = clock.when(deadline).max(least);
+        let when = clock.when(deadline).max(earliest);
         if process.turn_at.is_none_or(|turn| turn > when) {
             process.turn_at = Some(when);
-            self.at(when, node, Happening::Turn);
+            self.schedule(when, node, SimEvent::Turn);
         }
     }
 
@@ -379,19 +379,20 @@ impl World {
         }
         self.trace.mix(&[now, node as u64, 100]);
         let mut facts = self.nodes[node].facts(node, self.production);
-        facts.config.join.retry_join = self.nodes[node].retry_join.clone().unwrap_or_else(|| self.named(node));
+        facts.config.join.retry_join =
+            self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
         if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
-            self.see(node, Sight::Dead(problem));
+            self.observe(node, Sight::Dead(problem));
             if self.supervised {
                 self.start_later(node, 2 * SECOND);
             }
             return;
         }
         if let Some(cluster) = self.nodes[node].process.as_ref().and_then(|process| process.hello.cluster) {
-            self.see(node, Sight::Cluster(cluster));
+            self.observe(node, Sight::Cluster(cluster));
         }
-        self.next_turn(node);
+        self.schedule_turn(node);
         self.start_wan_tasks(node);
         self.start_tasks(node);
         if let Some(lineage) = self.nodes[node].lineage.filter(|_| !self.nodes[node].peers.is_empty()) {
@@ -404,7 +405,7 @@ impl World {
         self.trace.mix(&[self.now, node as u64, 101, u64::from(power)]);
         let mut process = self.nodes[node].process.take();
         if let Some(process) = &mut process {
-            self.break_calls(node, process);
+            self.fail_requests_to(node, process);
             if power && !process.writing.is_empty() {
                 // The power fails in the middle of a transaction.
                 self.nodes[node].disk.doom(self.rng.below(24));
@@ -419,7 +420,7 @@ impl World {
             let mut rng = self.rng.split();
             self.nodes[node].disk.crash(&mut rng);
         }
-        let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.desk.outbox));
+        let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.host.outbox));
         // Dropped only now: a log store that is closed normally writes and syncs once more.
         drop(process);
         // The kernel closes the streams of a killed process.
@@ -431,7 +432,7 @@ impl World {
 
     /// Starts a machine again after a while.
     pub fn start_later(&mut self, node: usize, wait: u64) {
-        self.at_any(self.now + wait, node, Happening::Start);
+        self.schedule_for_node(self.now + wait, node, SimEvent::Start);
     }
 
     /// Empties the log of a dead server; its identity and registrations stay.
@@ -475,7 +476,7 @@ impl World {
     }
 
     /// The current addresses of the servers that ought to run, as an operator would list them.
-    fn named(&self, node: usize) -> Vec<String> {
+    fn default_retry_join(&self, node: usize) -> Vec<String> {
         let others = self.nodes.iter().enumerate().filter(|(at, other)| *at != node && other.server && other.wanted);
         let nearby = others.filter(|(_, other)| other.datacenter == self.nodes[node].datacenter);
         nearby.map(|(_, other)| other.gossip_address().to_string()).collect()
@@ -517,8 +518,8 @@ impl World {
     }
 
     /// Handles an agent that exits by itself.
-    pub(super) fn ended(&mut self, node: usize, why: String) {
-        self.see(node, Sight::Ended(why));
+    pub(super) fn handle_exit(&mut self, node: usize, why: String) {
+        self.observe(node, Sight::Ended(why));
         self.stop_tasks(node);
         self.crash(node, false);
         if self.supervised {
@@ -580,33 +581,33 @@ fn first_owner(ip: IpAddr) -> Option<usize> {
     usize::try_from(ip.to_bits().checked_sub(FIRST_IP.to_bits())?).ok()
 }
 
-impl Happening {
+impl SimEvent {
     /// The number of this kind of event, for the trace.
     const fn number(&self) -> u64 {
         match self {
-            Self::Take(..) => 1,
+            Self::Deliver(..) => 1,
             Self::Turn => 2,
             Self::Disk => 3,
             Self::Files(..) => 4,
             Self::Hub(_) => 5,
             Self::HubTimer => 6,
-            Self::Asked { .. } => 7,
-            Self::Answered { .. } | Self::Timeout { .. } => 8,
+            Self::Request { .. } => 7,
+            Self::Response { .. } | Self::Timeout { .. } => 8,
             Self::KeepAlive { .. } => 9,
-            Self::Due { .. } => 10,
+            Self::Deadline { .. } => 10,
             Self::Abandoned(_) => 11,
-            Self::Dialled { .. } => 12,
-            Self::Rest(_) => 16,
+            Self::GossipRequest { .. } => 12,
+            Self::BackoffEnded(_) => 16,
             Self::Start => 17,
-            Self::Respond { .. } => 18,
+            Self::ResendResponse { .. } => 18,
             Self::Frame { .. } => 19,
-            Self::Resend { .. } => 20,
+            Self::ResendRequest { .. } => 20,
         }
     }
 }
 
 /// The number of an effect's kind, for the trace.
-pub(super) const fn kind(effect: &Effect) -> u64 {
+pub(super) const fn effect_number(effect: &Effect) -> u64 {
     match effect {
         Effect::Packet { .. } => 1,
         Effect::Dial { .. } => 2,

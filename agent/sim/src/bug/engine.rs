@@ -7,29 +7,29 @@ use lictor_consensus::{
     Algorithm, Batch, Claim, Engine, Envelope, Index, Make, Members, News, Peer, Ready, Refused, Status,
 };
 
-struct Careless<E: ?Sized> {
+struct BuggyEngine<E: ?Sized> {
     inner: Box<E>,
     tick: fn(&mut E),
     bug: Bug,
     batch: Batch,
     /// The last index confirmed by a quorum, and the requests that get it again.
     confirmed: Option<Index>,
-    again: Vec<(u64, Index)>,
+    stale_reads: Vec<(u64, Index)>,
 }
 
 /// The constructor of a node's engine.
 pub(crate) fn engine(bug: Option<Bug>) -> Make {
     match bug {
         Some(Bug::StaleReadIndex) => |algorithm, found, config, rng| {
-            Ok(careless(Bug::StaleReadIndex, algorithm.make(found, config, rng)?, Engine::tick))
+            Ok(buggy_engine(Bug::StaleReadIndex, algorithm.make(found, config, rng)?, Engine::tick))
         },
         Some(Bug::LeaseInTransfer) => |algorithm, found, config, rng| {
-            Ok(careless(Bug::LeaseInTransfer, algorithm.make(found, config, rng)?, Engine::tick))
+            Ok(buggy_engine(Bug::LeaseInTransfer, algorithm.make(found, config, rng)?, Engine::tick))
         },
         Some(Bug::ElectionWhileInstalling) => |algorithm, found, config, rng| match algorithm {
             Algorithm::Raft => {
                 let raft = Box::new(Raft::new(found, config.clone(), rng)?);
-                Ok(careless(Bug::ElectionWhileInstalling, raft, tick_while_installing))
+                Ok(buggy_engine(Bug::ElectionWhileInstalling, raft, tick_while_installing))
             }
             Algorithm::Paxos => algorithm.make(found, config, rng),
         },
@@ -44,8 +44,12 @@ pub(crate) fn engine(bug: Option<Bug>) -> Make {
     }
 }
 
-fn careless<E: Engine + Send + ?Sized + 'static>(bug: Bug, inner: Box<E>, tick: fn(&mut E)) -> Box<dyn Engine + Send> {
-    Box::new(Careless { inner, tick, bug, batch: Batch(0), confirmed: None, again: Vec::new() })
+fn buggy_engine<E: Engine + Send + ?Sized + 'static>(
+    bug: Bug,
+    inner: Box<E>,
+    tick: fn(&mut E),
+) -> Box<dyn Engine + Send> {
+    Box::new(BuggyEngine { inner, tick, bug, batch: Batch(0), confirmed: None, stale_reads: Vec::new() })
 }
 
 fn tick_while_installing(raft: &mut Raft) {
@@ -56,7 +60,7 @@ fn tick_while_installing(raft: &mut Raft) {
     }
 }
 
-impl<E: Engine + ?Sized> Engine for Careless<E> {
+impl<E: Engine + ?Sized> Engine for BuggyEngine<E> {
     fn tick(&mut self) {
         (self.tick)(&mut self.inner);
     }
@@ -69,13 +73,13 @@ impl<E: Engine + ?Sized> Engine for Careless<E> {
         self.inner.propose(command)
     }
 
-    fn read_index(&mut self, ask: u64) -> Result<(), Refused> {
+    fn read_index(&mut self, request: u64) -> Result<(), Refused> {
         match self.confirmed.filter(|_| self.bug == Bug::StaleReadIndex) {
             Some(index) => {
-                self.again.push((ask, index));
+                self.stale_reads.push((request, index));
                 Ok(())
             }
-            None => self.inner.read_index(ask),
+            None => self.inner.read_index(request),
         }
     }
 
@@ -94,12 +98,12 @@ impl<E: Engine + ?Sized> Engine for Careless<E> {
     fn ready(&mut self) -> Option<Ready> {
         let mut ready = match self.inner.ready() {
             Some(ready) => ready,
-            None if self.again.is_empty() => return None,
+            None if self.stale_reads.is_empty() => return None,
             None => Ready { batch: self.batch, ..Ready::default() },
         };
         self.batch = ready.batch;
         self.confirmed = self.confirmed.max(ready.reads.iter().map(|(_, index)| *index).max());
-        ready.reads.append(&mut self.again);
+        ready.reads.append(&mut self.stale_reads);
         Some(ready)
     }
 

@@ -145,7 +145,7 @@ pub(super) fn body(bug: Option<Bug>, bytes: Bytes) -> Bytes {
 }
 
 /// Whether a view reaches the hub; `count` is the number of earlier ones.
-pub(super) const fn heard(bug: Option<Bug>, count: u64) -> bool {
+pub(super) const fn reaches_hub(bug: Option<Bug>, count: u64) -> bool {
     !matches!(bug, Some(Bug::LostWakeup)) || !count.is_multiple_of(3)
 }
 

@@ -9,19 +9,19 @@ use lictor_gossip::wire::{self, Numbered, PushPull, Request, Response};
 
 /// The changed packet; `None` when it is lost.
 pub(super) fn packet(bytes: Bytes) -> Option<Bytes> {
-    match doctored(&bytes) {
-        Some(Doctored::Lost) => None,
-        Some(Doctored::Written(written)) => Some(written),
+    match rewrite(&bytes) {
+        Some(Rewritten::Lost) => None,
+        Some(Rewritten::Written(written)) => Some(written),
         None => Some(bytes),
     }
 }
 
-enum Doctored {
+enum Rewritten {
     Lost,
     Written(Bytes),
 }
 
-fn doctored(bytes: &[u8]) -> Option<Doctored> {
+fn rewrite(bytes: &[u8]) -> Option<Rewritten> {
     let (envelope, payload) = bytes.split_at_checked(HEADER)?;
     let (length, rest) = payload.split_first_chunk::<2>()?;
     let (swim, items) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
@@ -29,7 +29,7 @@ fn doctored(bytes: &[u8]) -> Option<Doctored> {
     // If a member's refutations were delivered but ignored, each would cause a new suspicion, and so ever more
     // messages.
     if swim.header.src_incarnation > 0 && swim.header.message == Message::Gossip {
-        return Some(Doctored::Lost);
+        return Some(Rewritten::Lost);
     }
     swim.header.src_incarnation = 0;
     for member in &mut swim.updates {
@@ -37,7 +37,7 @@ fn doctored(bytes: &[u8]) -> Option<Doctored> {
     }
     let swim = swim.write().ok()?;
     let length = u16::try_from(swim.len()).ok()?.to_be_bytes();
-    Some(Doctored::Written([envelope, &length, &swim, items].concat().into()))
+    Some(Rewritten::Written([envelope, &length, &swim, items].concat().into()))
 }
 
 /// A changed request or answer.
@@ -48,7 +48,7 @@ pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
         let mut numbered = wire::read::<Numbered<Request>>(payload)?;
         match &mut numbered.content {
             Request::Join { state, .. } | Request::PushPull { state, .. } | Request::PushPullByName { state, .. } => {
-                flatten(state)
+                reset_incarnations(state)
             }
             Request::Ping { .. } | Request::Keys { .. } | Request::Link(_) => {}
         }
@@ -56,7 +56,7 @@ pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
     } else {
         let mut numbered = wire::read::<Numbered<Response>>(payload)?;
         match &mut numbered.content {
-            Response::State(state) => flatten(state),
+            Response::State(state) => reset_incarnations(state),
             Response::Pong { incarnation, .. } => *incarnation = 0,
             Response::Wait | Response::Refused(_) | Response::Keys(_) => {}
         }
@@ -65,7 +65,7 @@ pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
     Some([envelope, &payload].concat().into())
 }
 
-fn flatten(state: &mut PushPull) {
+fn reset_incarnations(state: &mut PushPull) {
     for row in &mut state.rows {
         row.incarnation = 0;
     }

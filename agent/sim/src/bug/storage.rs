@@ -6,7 +6,7 @@ use lictor_consensus::paxos::codec::{self as paxos, Record as _};
 use lictor_consensus::raft::codec::Vote;
 use lictor_consensus::store::{LogStore, State, States, Storage, WriteError};
 
-struct Forgetful {
+struct BuggyStorage {
     inner: LogStore,
     bug: Bug,
     /// The state of the last compaction or installation.
@@ -17,11 +17,11 @@ struct Forgetful {
 pub(crate) fn storage(bug: Option<Bug>, inner: LogStore) -> Box<dyn Storage> {
     match bug {
         None => Box::new(inner),
-        Some(bug) => Box::new(Forgetful { inner, bug, state: None }),
+        Some(bug) => Box::new(BuggyStorage { inner, bug, state: None }),
     }
 }
 
-impl Storage for Forgetful {
+impl Storage for BuggyStorage {
     fn write(&mut self, batch: &[Write], states: &States, sync: bool) -> Result<(), WriteError> {
         match self.bug {
             Bug::VoteNotPersisted => {

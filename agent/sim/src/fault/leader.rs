@@ -1,6 +1,6 @@
 //! Faults of the leader in an otherwise healthy cluster, each with the requests that would expose a wrong reaction.
 
-use crate::storm::Rot;
+use crate::simulation::Corruption;
 use crate::{MS, Mode, SECOND, Sight, Storm, World};
 use lictor_api::call::Method;
 
@@ -8,24 +8,24 @@ use lictor_api::call::Method;
 pub(super) const MULTIPLIER_MAX: u32 = 5;
 
 /// Repairs network and disks. Returns the leader and a follower if the cluster is healthy then.
-fn repair(storm: &mut Storm) -> Option<(usize, usize)> {
-    storm.mend();
+fn repair(sim: &mut Storm) -> Option<(usize, usize)> {
+    sim.heal();
     // A server does not vote for one election timeout after its start.
-    let slowest = storm.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
-    if !storm.healthy() {
+    let slowest = sim.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
+    if !sim.is_healthy() {
         return None;
     }
-    storm.world.run(u64::from(slowest) * 600 * MS);
-    let leader = storm.world.leader()?;
+    sim.world.run(u64::from(slowest) * 600 * MS);
+    let leader = sim.world.leader()?;
     // Uses up the sync failures that earlier faults have armed. It also gives the key an index of its own.
-    put(&mut storm.world, leader, "watched");
-    storm.world.run(SECOND / 2);
-    let mut followers = storm.machines(true);
+    put(&mut sim.world, leader, "watched");
+    sim.world.run(SECOND / 2);
+    let mut followers = sim.machines(true);
     followers.retain(|server| *server != leader);
-    let follower = storm.draw(&followers)?;
-    let status = storm.world.process(leader)?.agent.role()?.replica()?.status();
+    let follower = sim.pick(&followers)?;
+    let status = sim.world.process(leader)?.agent.role()?.replica()?.status();
     let level = status.leading && status.progress.values().all(|index| *index >= status.committed);
-    (level && followers.len() >= 2 && storm.healthy()).then_some((leader, follower))
+    (level && followers.len() >= 2 && sim.is_healthy()).then_some((leader, follower))
 }
 
 fn put(world: &mut World, node: usize, key: &str) -> usize {
@@ -33,11 +33,11 @@ fn put(world: &mut World, node: usize, key: &str) -> usize {
 }
 
 /// Fills the leader's disk under a write and a blocking query at each server. See `invariant/failover.rs`.
-pub(super) fn full_disk(storm: &mut Storm) -> bool {
-    let Some((leader, follower)) = repair(storm) else { return false };
-    storm.note(format!("all is repaired, then the disk of leader {leader} is full"));
-    let servers = storm.machines(true);
-    let world = &mut storm.world;
+pub(super) fn full_disk(sim: &mut Storm) -> bool {
+    let Some((leader, follower)) = repair(sim) else { return false };
+    sim.note(format!("all is repaired, then the disk of leader {leader} is full"));
+    let servers = sim.machines(true);
+    let world = &mut sim.world;
     let first = world.history.len();
     let index = world.process(leader).map_or(1, |process| process.view.applied.0);
     for server in servers {
@@ -47,18 +47,18 @@ pub(super) fn full_disk(storm: &mut Storm) -> bool {
     put(world, follower, "probe");
     world.run(SECOND);
     let last = put(world, follower, "watched");
-    world.see(leader, Sight::LeaderDiskFull { operations: first..=last });
+    world.observe(leader, Sight::LeaderDiskFull { operations: first..=last });
     world.run_until(4 * SECOND, |world| world.history[first..].iter().all(|op| op.ended.is_some()));
     true
 }
 
 /// Makes a server with a high `raft_multiplier` the leader, cuts it off, and reads there what the others overwrite.
-pub(super) fn isolate_slow(storm: &mut Storm) -> bool {
-    let Some((leader, slow)) = repair(storm) else { return false };
-    storm.note(format!("all is repaired, then server {slow} restarts with a high multiplier, leads and is cut off"));
-    let mut others = storm.machines(true);
+pub(super) fn isolate_slow(sim: &mut Storm) -> bool {
+    let Some((leader, slow)) = repair(sim) else { return false };
+    sim.note(format!("all is repaired, then server {slow} restarts with a high multiplier, leads and is cut off"));
+    let mut others = sim.machines(true);
     others.retain(|server| *server != slow);
-    let world = &mut storm.world;
+    let world = &mut sim.world;
     world.crash(slow, false);
     world.nodes[slow].consensus.multiplier = MULTIPLIER_MAX;
     world.start(slow);
@@ -75,14 +75,14 @@ pub(super) fn isolate_slow(storm: &mut Storm) -> bool {
 }
 
 /// Leaves some writes on a bare majority, damages them on one follower, and restarts the servers without them first.
-pub(super) fn damage_log_end(storm: &mut Storm) -> bool {
-    let Some((leader, damaged)) = repair(storm).filter(|_| storm.sound()) else { return false };
-    let cut = (storm.below(2) == 0).then(|| storm.below(400));
-    storm.note(format!("all is repaired, then all servers restart, {damaged} with a damaged log (cut: {cut:?})"));
-    let servers = storm.machines(true);
+pub(super) fn damage_log_end(sim: &mut Storm) -> bool {
+    let Some((leader, damaged)) = repair(sim).filter(|_| sim.is_intact()) else { return false };
+    let cut = (sim.below(2) == 0).then(|| sim.below(400));
+    sim.note(format!("all is repaired, then all servers restart, {damaged} with a damaged log (cut: {cut:?})"));
+    let servers = sim.machines(true);
     let others = servers.iter().copied().filter(|server| ![leader, damaged].contains(server));
     let behind: Vec<usize> = others.take((servers.len() - 1) / 2).collect();
-    let world = &mut storm.world;
+    let world = &mut sim.world;
     for &server in &behind {
         world.crash(server, false);
     }
@@ -95,15 +95,15 @@ pub(super) fn damage_log_end(storm: &mut Storm) -> bool {
         world.start_later(server, if server == damaged || behind.contains(&server) { MS } else { 3 * SECOND });
     }
     world.nodes[damaged].disk.damage_log_end(cut);
-    storm.rotten.push(Rot { node: damaged, since: world.now, emptied: None });
+    sim.corruptions.push(Corruption { node: damaged, since: world.now, emptied: None });
     true
 }
 
 /// A planned restart, in whatever state the cluster is.
-pub(super) fn stop(storm: &mut Storm) -> bool {
-    let Some(leader) = storm.world.leader() else { return false };
-    storm.note(format!("leader {leader} hands over and restarts"));
-    storm.world.stop(leader);
-    storm.world.start_later(leader, SECOND);
+pub(super) fn stop(sim: &mut Storm) -> bool {
+    let Some(leader) = sim.world.leader() else { return false };
+    sim.note(format!("leader {leader} hands over and restarts"));
+    sim.world.stop(leader);
+    sim.world.start_later(leader, SECOND);
     true
 }

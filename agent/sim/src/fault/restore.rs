@@ -10,21 +10,21 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// Restores an earlier state of this cluster, or a backup of another one.
-pub(super) fn restore(storm: &mut Storm) -> bool {
+pub(super) fn restore(sim: &mut Storm) -> bool {
     // A restore suspends the invariants about keys and locks, so most runs have none.
-    let Some(node) = storm.running(true).filter(|_| storm.seed % 7 >= 5) else { return false };
-    let position = storm.below(storm.world.discovery.states.len());
-    let Some((_, earlier)) = storm.world.discovery.states.values().nth(position) else { return false };
+    let Some(node) = sim.random_running(true).filter(|_| sim.seed % 7 >= 5) else { return false };
+    let position = sim.below(sim.world.discovery.states.len());
+    let Some((_, earlier)) = sim.world.discovery.states.values().nth(position) else { return false };
     let mut backup = earlier.without_staging();
-    if storm.rng.below(2) == 0 {
-        backup = of_another_cluster(&backup, storm.rng.uuid());
-        storm.note(format!("server {node} restores a backup of another cluster"));
+    if sim.rng.below(2) == 0 {
+        backup = of_another_cluster(&backup, sim.rng.uuid());
+        sim.note(format!("server {node} restores a backup of another cluster"));
     } else {
-        storm.note(format!("server {node} restores the state at index {}", backup.index()));
+        sim.note(format!("server {node} restores the state at index {}", backup.index()));
     }
     let token = Token::Management.secret();
-    storm.world.spawn_own(node, async move |desk| {
-        restore::restore(&*desk, &backup, &restore::Origin::default(), &token).await
+    sim.world.spawn_own(node, async move |host| {
+        restore::restore(&*host, &backup, &restore::Origin::default(), &token).await
     });
     true
 }

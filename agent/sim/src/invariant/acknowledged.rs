@@ -5,8 +5,8 @@ use crate::{Ended, Kind, Storm};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::BTreeSet;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let agreed: BTreeSet<(&str, &[u8])> = storm
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let agreed: BTreeSet<(&str, &[u8])> = sim
         .world
         .logs
         .commands
@@ -18,7 +18,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             _ => None,
         })
         .collect();
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         let (Kind::Put { key, value } | Kind::Cas { key, value, .. }) = &op.kind else { continue };
         let Some((_, Ended::Acked(true))) = &op.ended else { continue };
         if !agreed.contains(&(key.as_str(), value.as_bytes())) {

@@ -14,8 +14,8 @@ const ALLOWANCE: u64 = 2 * SECOND;
 const CONVERGED_AFTER: u64 = 8 * SECOND;
 const CURRENT: u64 = SECOND / 2;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let discovery = &storm.world.discovery;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let discovery = &sim.world.discovery;
     for (name, _) in SERVICES {
         let timeline = discovery.timeline(|store| dns::expected(store, name));
         // For each process: when its answers were given, and the earliest period that each can be of.
@@ -33,7 +33,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
             // A server that cannot write uses the leader's rows only while it reaches the leader.
-            let earlier = earlier.filter(|_| !storm.world.nodes[probe.node].server);
+            let earlier = earlier.filter(|_| !sim.world.nodes[probe.node].server);
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
             let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));

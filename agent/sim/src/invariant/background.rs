@@ -10,8 +10,8 @@ use lictor_catalog::Command;
 /// Maximum time from a token's expiry to its deletion.
 const DELETED_WITHIN_MS: u64 = 10_000;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let world = &storm.world;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let world = &sim.world;
     let Some((_, store)) = world.discovery.states.values().next_back().filter(|_| world.production) else {
         return Ok(());
     };
@@ -29,7 +29,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
     {
         return Err("the root is missing, or was replaced without a restore".to_owned());
     }
-    for row in storm.wanted().filter(|(_, node)| !node.server).filter_map(|(_, node)| store.node(&node.name)) {
+    for row in sim.wanted().filter(|(_, node)| !node.server).filter_map(|(_, node)| store.node(&node.name)) {
         let mut since_creation = world.logs.commands.iter().filter(|agreed| agreed.index > row.create_index.0);
         if !since_creation.any(|agreed| matches!(&agreed.command, Command::Depend { node, .. } if *node == row.name)) {
             return Err(format!("{} has not reported its dependencies since index {}", row.name, row.create_index));

@@ -5,29 +5,29 @@ use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let world = &storm.world;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let world = &sim.world;
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else {
         return Err("there is no leader after the calm".to_owned());
     };
     let store = &leader.view.store;
-    let wanted: BTreeSet<&str> = storm.wanted().map(|(_, node)| node.name.as_str()).collect();
+    let wanted: BTreeSet<&str> = sim.wanted().map(|(_, node)| node.name.as_str()).collect();
     // A dead node that no server remembers, because all were restarted, stays until it is reaped. It must be critical,
     // so that no client is sent to it.
     let dead = |name: &str| store.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
-    if let Some(stranger) = store.nodes().find(|node| !wanted.contains(&*node.name) && !dead(&node.name)) {
-        return Err(format!("{} is in the catalog and does not live", stranger.name));
+    if let Some(unexpected) = store.nodes().find(|node| !wanted.contains(&*node.name) && !dead(&node.name)) {
+        return Err(format!("{} is in the catalog and does not live", unexpected.name));
     }
-    storm.wanted().try_for_each(|(_, node)| owned(store, node))
+    sim.wanted().try_for_each(|(_, node)| check_node(store, node))
 }
 
-fn owned(store: &Store, node: &Node) -> Result<(), String> {
+fn check_node(store: &Store, node: &Node) -> Result<(), String> {
     let name = &node.name;
     let Some(process) = &node.process else { return Err(format!("{name} does not run")) };
     match store.node(name) {
         None => return Err(format!("{name} is not in the catalog")),
-        Some(held) if held.id != Some(node.id) || held.address != node.ip.to_string() => {
-            return Err(format!("{name} is in the catalog as {held:?}"));
+        Some(in_catalog) if in_catalog.id != Some(node.id) || in_catalog.address != node.ip.to_string() => {
+            return Err(format!("{name} is in the catalog as {in_catalog:?}"));
         }
         Some(_) => {}
     }
@@ -35,20 +35,24 @@ fn owned(store: &Store, node: &Node) -> Result<(), String> {
     if health != Some(Status::Passing) {
         return Err(format!("{name} lives, its serfHealth is {health:?}"));
     }
-    let held: BTreeMap<&str, u16> = store
+    let in_catalog: BTreeMap<&str, u16> = store
         .services_of(name)
         .filter(|service| !(node.server && &*service.id == "consul"))
         .map(|service| (&*service.id, service.port))
         .collect();
-    let ours: BTreeMap<&str, u16> = process.local.services.iter().map(|(id, service)| (&**id, service.port)).collect();
-    if held != ours {
-        return Err(format!("{name} owns {ours:?}, the catalog has {held:?}"));
+    let local: BTreeMap<&str, u16> = process.local.services.iter().map(|(id, service)| (&**id, service.port)).collect();
+    if in_catalog != local {
+        return Err(format!("{name} owns {local:?}, the catalog has {in_catalog:?}"));
     }
-    let held: BTreeMap<&str, Status> = store
+    let in_catalog: BTreeMap<&str, Status> = store
         .checks_of(name)
         .filter(|check| &*check.id != SERF_HEALTH)
         .map(|check| (&*check.id, check.status))
         .collect();
-    let ours: BTreeMap<&str, Status> = process.local.checks.iter().map(|(id, check)| (&**id, check.status)).collect();
-    if held == ours { Ok(()) } else { Err(format!("{name} has the checks {ours:?}, the catalog has {held:?}")) }
+    let local: BTreeMap<&str, Status> = process.local.checks.iter().map(|(id, check)| (&**id, check.status)).collect();
+    if in_catalog == local {
+        Ok(())
+    } else {
+        Err(format!("{name} has the checks {local:?}, the catalog has {in_catalog:?}"))
+    }
 }

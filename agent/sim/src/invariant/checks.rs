@@ -4,8 +4,8 @@
 use crate::Storm;
 use crate::discovery::SERVICES;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    for (index, (_, store)) in &storm.world.discovery.states {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    for (index, (_, store)) in &sim.world.discovery.states {
         for service in store.services() {
             let Some((_, expected)) = SERVICES.iter().find(|(name, _)| **name == *service.name) else { continue };
             let found = store.checks_of(&service.node).filter(|check| check.service_id == service.id).count();

@@ -2,9 +2,9 @@
 
 use crate::{Sight, Storm};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut first = None;
-    for seen in &storm.world.seen {
+    for seen in &sim.world.seen {
         let Sight::Cluster(cluster) = seen.sight else { continue };
         let (node, known) = *first.get_or_insert((seen.node, cluster));
         if known != cluster {

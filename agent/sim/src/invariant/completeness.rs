@@ -2,8 +2,8 @@
 
 use crate::Storm;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    for election in &storm.world.logs.elections {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    for election in &sim.world.logs.elections {
         let Some(agreed) = election.agreed else { continue };
         if election.held != Some(agreed) {
             return Err(format!(

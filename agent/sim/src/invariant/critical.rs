@@ -6,8 +6,8 @@ use crate::{MS, SECOND, Storm};
 /// Maximum time for detection, the longest suspicion in a cluster of this size, and the leader's write.
 const BOUND: u64 = 20 * SECOND;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let Some(death) = storm.death else { return Ok(()) };
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let Some(death) = sim.death else { return Ok(()) };
     match death.critical {
         Some(at) if at - death.died <= BOUND => Ok(()),
         Some(at) => {

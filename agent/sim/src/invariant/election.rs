@@ -3,9 +3,9 @@
 use crate::Storm;
 use std::collections::BTreeMap;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut leaders = BTreeMap::new();
-    for election in &storm.world.logs.elections {
+    for election in &sim.world.logs.elections {
         let first = *leaders.entry(election.epoch).or_insert(election.node);
         if first != election.node {
             return Err(format!("nodes {first} and {} were both elected for epoch {}", election.node, election.epoch));

@@ -6,14 +6,14 @@ use crate::{Sight, Storm};
 /// Errors of the disk itself: a failed sync while running or at the start, and a full disk.
 const DISK: [&str; 3] = ["the disk cannot be trusted", "input/output error", "no space left on the disk"];
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let disk = |why: &str| DISK.iter().any(|reason| why.contains(reason));
-    for seen in &storm.world.seen {
+    for seen in &sim.world.seen {
         match &seen.sight {
             Sight::Ended(why) if why != "left" && !disk(why) => {
                 return Err(format!("node {} ended: {why}", seen.node));
             }
-            Sight::Dead(why) if !disk(why) && !storm.damaged(seen) => {
+            Sight::Dead(why) if !disk(why) && !sim.damaged(seen) => {
                 return Err(format!("node {} did not start: {why}", seen.node));
             }
             _ => {}

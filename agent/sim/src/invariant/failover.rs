@@ -5,10 +5,10 @@ use crate::{Ended, Kind, Op, SECOND, Sight, Storm};
 
 const BOUND: u64 = 5 * SECOND;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    for seen in &storm.world.seen {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    for seen in &sim.world.seen {
         let Sight::LeaderDiskFull { operations } = &seen.sight else { continue };
-        let operations = &storm.world.history[operations.clone()];
+        let operations = &sim.world.history[operations.clone()];
         let [first, .., Op { kind: Kind::Put { value: written, .. }, .. }] = operations else { continue };
         let served = |op: &&Op| match (&op.kind, op.ended.as_ref().filter(|(at, _)| *at <= first.begun + BOUND)) {
             (Kind::Wait { .. }, Some((_, Ended::Found { value, .. }))) => value.as_ref() == Some(written),

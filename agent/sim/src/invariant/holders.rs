@@ -13,20 +13,20 @@ use uuid::Uuid;
 /// How much slow clocks may extend the time for which a client relies on its lock.
 const DRIFT_PERCENT: u64 = 1;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let agreed = Agreed::of(storm)?;
-    for (at, op) in storm.world.history.iter().enumerate() {
-        agreed.told(op).map_err(|wrong| format!("operation {at}: {wrong}: {op:?}"))?;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let agreed = CommittedResults::of(sim)?;
+    for (at, op) in sim.world.history.iter().enumerate() {
+        agreed.check_result(op).map_err(|wrong| format!("operation {at}: {wrong}: {op:?}"))?;
         if let (Kind::Open, Some((_, Ended::Given(id)))) = (&op.kind, &op.ended) {
             let session = id.parse().ok().and_then(|id: Uuid| agreed.sessions.get(&id));
-            let node = &storm.world.nodes[op.node];
+            let node = &sim.world.nodes[op.node];
             let theirs = |made: &Made| made.node == node.name || node.formerly.contains(&made.node);
             if !session.is_some_and(theirs) {
                 return Err(format!("operation {at} made session {id} on {}, agreed was {session:?}", node.name));
             }
         }
     }
-    alone(storm, &agreed)
+    check_mutual_exclusion(sim, &agreed)
 }
 
 /// An existing or former session.
@@ -42,16 +42,16 @@ struct Made {
 
 /// The committed results of operations on locks. Every value is written by one operation.
 #[derive(Default)]
-struct Agreed {
+struct CommittedResults {
     outcomes: BTreeMap<Vec<u8>, bool>,
     sessions: BTreeMap<Uuid, Made>,
 }
 
-impl Agreed {
-    fn of(storm: &Storm) -> Result<Self, String> {
+impl CommittedResults {
+    fn of(sim: &Storm) -> Result<Self, String> {
         let mut found = Self::default();
         let mut store = Store::default();
-        for agreed in &storm.world.logs.commands {
+        for agreed in &sim.world.logs.commands {
             let entry = Entry { time_ms: agreed.time_ms, id: 0, command: agreed.command.clone() };
             let outcome = store.apply(Index(agreed.index), &entry).outcome;
             match &agreed.command {
@@ -83,13 +83,13 @@ impl Agreed {
     }
 
     /// Whether the client got the committed result.
-    fn told(&self, op: &Op) -> Result<(), String> {
+    fn check_result(&self, op: &Op) -> Result<(), String> {
         let (Kind::Lock { value, .. } | Kind::Unlock { value, .. } | Kind::Fenced { value, .. }) = &op.kind else {
             return Ok(());
         };
         let agreed = self.outcomes.get(value.as_bytes()).copied();
         match &op.ended {
-            Some((_, Ended::Acked(told))) if agreed != Some(*told) => Err(format!("agreed was {agreed:?}")),
+            Some((_, Ended::Acked(result))) if agreed != Some(*result) => Err(format!("agreed was {agreed:?}")),
             // Operations with an unknown session are refused with an error.
             Some((_, Ended::Failed(_))) if agreed == Some(true) => Err("it was refused, and yet agreed".to_owned()),
             _ => Ok(()),
@@ -98,20 +98,20 @@ impl Agreed {
 }
 
 /// The time during which a client may rely on a lock.
-struct Belief<'a> {
+struct Tenure<'a> {
     key: &'a str,
     session: Uuid,
     from: u64,
     until: u64,
 }
 
-fn alone(storm: &Storm, agreed: &Agreed) -> Result<(), String> {
-    let history = &storm.world.history;
-    let mut beliefs: Vec<Belief<'_>> =
-        history.iter().enumerate().filter_map(|(at, _)| belief(history, at, agreed)).collect();
-    beliefs.sort_by_key(|belief| (belief.key, belief.from));
-    for (at, first) in beliefs.iter().enumerate() {
-        let later = beliefs[at + 1..].iter().take_while(|other| other.key == first.key && other.from < first.until);
+fn check_mutual_exclusion(sim: &Storm, agreed: &CommittedResults) -> Result<(), String> {
+    let history = &sim.world.history;
+    let mut tenures: Vec<Tenure<'_>> =
+        history.iter().enumerate().filter_map(|(at, _)| tenure(history, at, agreed)).collect();
+    tenures.sort_by_key(|tenure| (tenure.key, tenure.from));
+    for (at, first) in tenures.iter().enumerate() {
+        let later = tenures[at + 1..].iter().take_while(|other| other.key == first.key && other.from < first.until);
         if let Some(second) = later.into_iter().find(|other| other.session != first.session) {
             let from = Instant(first.from);
             let until = Instant(first.until);
@@ -128,22 +128,22 @@ fn alone(storm: &Storm, agreed: &Agreed) -> Result<(), String> {
 }
 
 /// The time during which the client of this operation may rely on the lock.
-fn belief<'a>(history: &'a [Op], at: usize, agreed: &Agreed) -> Option<Belief<'a>> {
+fn tenure<'a>(history: &'a [Op], at: usize, agreed: &CommittedResults) -> Option<Tenure<'a>> {
     let op = &history[at];
     let Kind::Lock { key, session, .. } = &op.kind else { return None };
     let Some((from, Ended::Acked(true))) = op.ended else { return None };
     let made = agreed.sessions.get(session)?;
-    let gives_back = |op: &&Op| match &op.kind {
+    let releases = |op: &&Op| match &op.kind {
         Kind::Unlock { key: theirs, session: given, .. } => theirs == key && given == session,
         Kind::Close { session: closed } => closed == session,
         _ => false,
     };
     // Another operation of the same session may have released the lock. A client does not rely on a lock after it has
     // released it, or may have: a release without a response may still be carried out.
-    let over_before =
+    let ended_before =
         |end: &Op| end.ended.as_ref().is_some_and(|(at, end)| *at <= op.begun && !matches!(end, Ended::Unknown));
-    let given_back = history.iter().filter(gives_back).filter(|end| !over_before(end));
-    let given_back = given_back.map(|end| end.begun).min().unwrap_or(u64::MAX);
+    let released_at = history.iter().filter(releases).filter(|end| !ended_before(end));
+    let released_at = released_at.map(|end| end.begun).min().unwrap_or(u64::MAX);
     let renews = |renewal: &&Op| match (&renewal.kind, &renewal.ended) {
         (Kind::Renew { session: renewed }, Some((_, Ended::Acked(true)))) => renewed == session,
         (Kind::Open, Some((_, Ended::Given(id)))) => id.parse() == Ok(*session),
@@ -154,6 +154,6 @@ fn belief<'a>(history: &'a [Op], at: usize, agreed: &Agreed) -> Option<Belief<'a
         0 => u64::MAX,
         ttl => renewed + ttl - ttl / 100 * DRIFT_PERCENT,
     };
-    let until = given_back.min(expires).min(made.lost.unwrap_or(u64::MAX));
-    (from < until).then_some(Belief { key, session: *session, from, until })
+    let until = released_at.min(expires).min(made.lost.unwrap_or(u64::MAX));
+    (from < until).then_some(Tenure { key, session: *session, from, until })
 }

@@ -3,13 +3,13 @@
 
 use crate::{Ended, Sight, Storm};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    for seen in &storm.world.seen {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    for seen in &sim.world.seen {
         if let Sight::WentBack { from, to } = seen.sight {
             return Err(format!("node {} showed the index {} after {}", seen.node, to.0, from.0));
         }
     }
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         if let Some((_, Ended::Found { index: 0, .. })) = op.ended {
             return Err(format!("operation {at} was answered with index 0"));
         }

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The value that each `ModifyIndex` of a key stood for, according to reads.
 type Known<'a> = BTreeMap<(&'a str, u64), &'a str>;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let history = &storm.world.history;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let history = &sim.world.history;
     let known: Known<'_> = history.iter().filter_map(read).collect();
-    let agreed: BTreeSet<_> = storm.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
+    let agreed: BTreeSet<_> = sim.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
     // Each write with an unknown outcome doubles the search. Leaving one out only makes the check stricter.
     let is_lost = |operation: &Operation| match &operation.action {
         Action::Put(value) | Action::Cas { value, .. } => {
@@ -21,10 +21,10 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
         _ => false,
     };
     let operations = history.iter().enumerate().filter_map(|(at, op)| Some((at, operation(op, &known)?)));
-    let (places, operations): (Vec<usize>, Vec<Operation>) =
+    let (positions, operations): (Vec<usize>, Vec<Operation>) =
         operations.filter(|(_, operation)| !is_lost(operation)).unzip();
     linear::check(&operations).map_err(|violation| {
-        let first = places.first().copied().unwrap_or_default();
+        let first = positions.first().copied().unwrap_or_default();
         format!("{violation}\n(operations that say nothing are left out; the first is number {first})")
     })
 }

@@ -13,12 +13,12 @@ use uuid::Uuid;
 type Locks = BTreeMap<String, (Option<Uuid>, u64)>;
 type Sessions = BTreeMap<Uuid, Arc<Session>>;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut replay = Replay::default();
-    for agreed in &storm.world.logs.commands {
+    for agreed in &sim.world.logs.commands {
         replay.entry(agreed).map_err(|wrong| format!("entry {}: {wrong}", agreed.index))?;
     }
-    let world = &storm.world;
+    let world = &sim.world;
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else { return Ok(()) };
     if leader.view.store.index() == replay.store.index() && leader.view.store != replay.store {
         return Err("what was agreed does not lead to what the leader holds".to_owned());
@@ -50,7 +50,7 @@ impl Replay {
         let sessions = sessions(&self.store);
         for (id, session) in &self.sessions {
             if !sessions.contains_key(id) {
-                self.is_over(session, command, &before)?;
+                self.check_session_end(session, command, &before)?;
                 let delay = u64::try_from(session.lock_delay.min(LOCK_DELAY_MAX).as_millis()).unwrap_or(u64::MAX);
                 let held = self.locks.iter().filter(|(_, (holder, _))| *holder == Some(*id));
                 self.delayed.extend(held.map(|(key, _)| (key.clone(), now + delay)));
@@ -68,14 +68,14 @@ impl Replay {
         self.sessions = sessions;
         let locks = locks(&self.store);
         for (key, new) in &locks {
-            self.follows(key, self.locks.get(key).copied().unwrap_or_default(), *new)?;
+            self.check_transition(key, self.locks.get(key).copied().unwrap_or_default(), *new)?;
         }
         self.locks = locks;
         Ok(())
     }
 
     /// Checks that there is a reason for the end of a session.
-    fn is_over(&self, session: &Session, command: &Command, before: &Store) -> Result<(), String> {
+    fn check_session_end(&self, session: &Session, command: &Command, before: &Store) -> Result<(), String> {
         let id = session.id;
         let since = self.time_ms - self.renewed_ms.get(&id).copied().unwrap_or_default();
         let passed = u128::from(since) >= session.ttl.span.as_millis() && !session.ttl.span.is_zero();
@@ -95,7 +95,7 @@ impl Replay {
     }
 
     /// Checks that a lock may change from `old` to `new`.
-    fn follows(&self, key: &str, old: (Option<Uuid>, u64), new: (Option<Uuid>, u64)) -> Result<(), String> {
+    fn check_transition(&self, key: &str, old: (Option<Uuid>, u64), new: (Option<Uuid>, u64)) -> Result<(), String> {
         if let Some(holder) = new.0.filter(|holder| !self.sessions.contains_key(holder)) {
             return Err(format!("{key} is held by {holder}, which ended"));
         }

@@ -4,13 +4,13 @@
 use crate::Storm;
 use std::collections::BTreeMap;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut chains = BTreeMap::new();
-    for (node, place) in &storm.world.logs.appended {
-        let (first, chain) = *chains.entry((place.term, place.index)).or_insert((*node, place.chain));
-        if chain != place.chain {
-            let index = place.index;
-            let term = place.term;
+    for (node, position) in &sim.world.logs.appended {
+        let (first, chain) = *chains.entry((position.term, position.index)).or_insert((*node, position.chain));
+        if chain != position.chain {
+            let index = position.index;
+            let term = position.term;
             return Err(format!(
                 "the logs of nodes {first} and {node} differ below their record {index} of epoch {term}"
             ));

@@ -8,10 +8,10 @@ use lictor_gossip::MemberStatus;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let world = &storm.world;
-    let wanted: BTreeSet<Uuid> = storm.wanted().map(|(_, node)| node.id).collect();
-    for (at, node) in storm.wanted() {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let world = &sim.world;
+    let wanted: BTreeSet<Uuid> = sim.wanted().map(|(_, node)| node.id).collect();
+    for (at, node) in sim.wanted() {
         let Some(process) = &node.process else {
             return Err(format!("node {at} does not run: {:?}", world.seen.last()));
         };
@@ -31,7 +31,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else {
         return Err("there is no leader after the calm".to_owned());
     };
-    let servers = storm.wanted().filter(|(_, node)| node.server);
+    let servers = sim.wanted().filter(|(_, node)| node.server);
     let engines: BTreeSet<_> = servers.filter_map(|(_, node)| node.process.as_ref()?.engine).collect();
     let voting = voters(leader);
     if voting == engines {

@@ -26,7 +26,7 @@ mod state_machine;
 mod waiters;
 mod watchers;
 
-use super::storm::Storm;
+use super::simulation::Storm;
 
 /// A property that must hold.
 #[derive(Clone, Copy)]
@@ -45,10 +45,10 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "state_machine", check: state_machine::check },
     Invariant { name: "acknowledged", check: acknowledged::check },
     Invariant { name: "once", check: once::check },
-    Invariant { name: "linearizable", check: |storm| unless_restored(storm, linearizable::check) },
-    Invariant { name: "stale", check: |storm| unless_restored(storm, stale::check) },
-    Invariant { name: "locks", check: |storm| unless_restored(storm, locks::check) },
-    Invariant { name: "holders", check: |storm| unless_restored(storm, holders::check) },
+    Invariant { name: "linearizable", check: |sim| unless_restored(sim, linearizable::check) },
+    Invariant { name: "stale", check: |sim| unless_restored(sim, stale::check) },
+    Invariant { name: "locks", check: |sim| unless_restored(sim, locks::check) },
+    Invariant { name: "holders", check: |sim| unless_restored(sim, holders::check) },
     Invariant { name: "indexes", check: indexes::check },
     Invariant { name: "checks", check: checks::check },
     Invariant { name: "answers", check: answers::check },
@@ -57,8 +57,8 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "background", check: background::check },
     Invariant { name: "endings", check: endings::check },
     Invariant { name: "progress", check: progress::check },
-    Invariant { name: "failover", check: |storm| unless_restored(storm, failover::check) },
-    Invariant { name: "waiters", check: |storm| unless_restored(storm, waiters::check) },
+    Invariant { name: "failover", check: |sim| unless_restored(sim, failover::check) },
+    Invariant { name: "waiters", check: |sim| unless_restored(sim, waiters::check) },
     Invariant { name: "watchers", check: watchers::check },
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
@@ -66,16 +66,16 @@ pub static INVARIANTS: &[Invariant] = &[
 ];
 
 /// A restore takes keys and sessions back in time on purpose.
-fn unless_restored(storm: &Storm, check: fn(&Storm) -> Result<(), String>) -> Result<(), String> {
-    if storm.world.discovery.has_restored() { Ok(()) } else { check(storm) }
+fn unless_restored(sim: &Storm, check: fn(&Storm) -> Result<(), String>) -> Result<(), String> {
+    if sim.world.discovery.has_restored() { Ok(()) } else { check(sim) }
 }
 
 /// Every violated invariant with its description.
-pub fn broken(storm: &Storm) -> Vec<(&'static str, String)> {
-    INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(storm).err()?))).collect()
+pub fn broken(sim: &Storm) -> Vec<(&'static str, String)> {
+    INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(sim).err()?))).collect()
 }
 
 /// Whether the cluster has converged after the faults.
-pub(super) fn settled(storm: &Storm) -> bool {
-    membership::check(storm).is_ok() && catalog::check(storm).is_ok() && state_machine::ends_equal(storm).is_ok()
+pub(super) fn has_converged(sim: &Storm) -> bool {
+    membership::check(sim).is_ok() && catalog::check(sim).is_ok() && state_machine::ends_equal(sim).is_ok()
 }

@@ -5,9 +5,9 @@ use crate::{Ended, Kind, Storm};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::BTreeMap;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut applied: BTreeMap<(&str, &[u8]), u64> = BTreeMap::new();
-    for agreed in &storm.world.logs.commands {
+    for agreed in &sim.world.logs.commands {
         let Command::Kv(KvCommand::Set { key, value, .. } | KvCommand::Cas { key, value, .. }) = &agreed.command else {
             continue;
         };
@@ -15,7 +15,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             return Err(format!("{value:?} was written to {key} at index {first} and again at {}", agreed.index));
         }
     }
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         let (Kind::Put { key, value } | Kind::Cas { key, value, .. }) = &op.kind else { continue };
         let Some((_, Ended::Failed(why))) = &op.ended else { continue };
         if let Some(index) = applied.get(&(key.as_str(), value.as_bytes())) {

@@ -2,10 +2,10 @@
 
 use crate::{Ended, Kind, Storm};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut writes = 0;
     let mut acked = 0;
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         if !matches!(op.kind, Kind::Put { .. } | Kind::Cas { .. } | Kind::Delete { .. } | Kind::Get { .. }) {
             continue;
         }

@@ -3,8 +3,8 @@
 use crate::discovery::Absence;
 use crate::{MS, SECOND, Storm};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let Absence { node, service, since, duration } = &storm.world.discovery.longest_absence;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let Absence { node, service, since, duration } = &sim.world.discovery.longest_absence;
     if *duration <= 5 * SECOND {
         return Ok(());
     }

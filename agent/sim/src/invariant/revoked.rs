@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 /// Covers clock drift, and the interval at which conditions are observed.
 const ALLOWANCE: u64 = 200 * MS;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let discovery = &storm.world.discovery;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let discovery = &sim.world.discovery;
     let mut timelines = BTreeMap::new();
     for probe in &discovery.probes {
         let Some((ended, ProbeResult::Token { token, target, status })) = &probe.ended else { continue };

@@ -7,8 +7,8 @@ use lictor_api::call::Reply;
 
 const ALLOWANCE: u64 = 2 * SECOND;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let history = &storm.world.history;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let history = &sim.world.history;
     for (at, op) in history.iter().enumerate() {
         let Kind::Get { key, mode: Mode::Stale } = &op.kind else { continue };
         let Some((_, Ended::Found { value, .. })) = &op.ended else { continue };
@@ -20,11 +20,11 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
         // them.
         let Some(value) = value else { continue };
         let shown = history.iter().find(|other| writes(other, key) == Some(value));
-        let Some(shown) = shown.and_then(over) else { continue };
+        let Some(shown) = shown.and_then(completed_at) else { continue };
         let newer = |other: &&Op| {
             let replaces =
                 writes(other, key).is_some() || matches!(&other.kind, Kind::Delete { key: theirs } if theirs == key);
-            replaces && other.begun > shown && over(other).is_some_and(|over| over < fresh_from)
+            replaces && other.begun > shown && completed_at(other).is_some_and(|completed_at| completed_at < fresh_from)
         };
         if let Some(newer) = history.iter().find(newer) {
             return Err(format!(
@@ -33,7 +33,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
                 op.begun / MS,
                 age / MS,
                 newer.kind,
-                (op.begun - over(newer).unwrap_or_default()) / MS
+                (op.begun - completed_at(newer).unwrap_or_default()) / MS
             ));
         }
     }
@@ -55,7 +55,7 @@ fn writes<'a>(op: &'a Op, wanted: &str) -> Option<&'a String> {
 }
 
 /// When an operation that certainly took effect was complete.
-fn over(op: &Op) -> Option<u64> {
+fn completed_at(op: &Op) -> Option<u64> {
     match op.ended {
         Some((at, Ended::Acked(true))) => Some(at),
         _ => None,

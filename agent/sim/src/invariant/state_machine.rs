@@ -4,27 +4,27 @@
 use crate::{Sight, Storm};
 use std::collections::BTreeMap;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let mut places = BTreeMap::new();
-    for (node, place) in &storm.world.logs.applied {
-        let (first, known) = *places.entry(place.index).or_insert((*node, *place));
-        if known != *place {
-            return Err(format!("node {first} applied {known:?} where node {node} applied {place:?}"));
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let mut positions = BTreeMap::new();
+    for (node, position) in &sim.world.logs.applied {
+        let (first, known) = *positions.entry(position.index).or_insert((*node, *position));
+        if known != *position {
+            return Err(format!("node {first} applied {known:?} where node {node} applied {position:?}"));
         }
     }
     let mut states = BTreeMap::new();
-    for seen in &storm.world.seen {
+    for seen in &sim.world.seen {
         let Sight::State { applied, hash } = seen.sight else { continue };
         let (node, first) = *states.entry(applied).or_insert((seen.node, hash));
         if first != hash {
             return Err(format!("nodes {node} and {} differ at index {}", seen.node, applied.0));
         }
     }
-    ends_equal(storm)
+    ends_equal(sim)
 }
 
-pub(super) fn ends_equal(storm: &Storm) -> Result<(), String> {
-    let servers = storm.wanted().filter(|(_, node)| node.server);
+pub(super) fn ends_equal(sim: &Storm) -> Result<(), String> {
+    let servers = sim.wanted().filter(|(_, node)| node.server);
     let ends: Vec<_> = servers
         .map(|(at, node)| (at, node.process.as_ref().map(|process| (process.view.applied, process.view.store.hash()))))
         .collect();

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 /// Maximum time after the start of the recovery phase until every due read is answered.
 const BOUND: u64 = 30 * SECOND;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     // The last unconditional write of each key has certainly changed it.
-    let sets: BTreeMap<&str, (u64, u64)> = storm
+    let sets: BTreeMap<&str, (u64, u64)> = sim
         .world
         .logs
         .commands
@@ -19,22 +19,22 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             _ => None,
         })
         .collect();
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         let Kind::Wait { key, index, wait_ms } = &op.kind else { continue };
         let ended = op.ended.as_ref().map(|(end, _)| *end);
         // The client of a process that died got an error or an unknown outcome.
         if matches!(op.ended, Some((_, Ended::Unknown | Ended::Failed(_)))) {
             continue;
         }
-        let due = storm.calm + BOUND;
+        let due = sim.calm + BOUND;
         // Allows for jitter of a sixteenth, and for forwarding and holding.
         let latest = (op.begun + wait_ms * 17 / 16 * 1_000_000 + 20 * SECOND).max(due);
-        if ended.is_none_or(|end| end > latest) && storm.world.now > latest {
+        if ended.is_none_or(|end| end > latest) && sim.world.now > latest {
             return Err(format!("operation {at} overslept its own deadline: {op:?}"));
         }
         let Some((changed, applied)) = sets.get(key.as_str()).filter(|(changed, _)| changed > index) else { continue };
         let due = due.max(applied + BOUND);
-        if ended.is_none_or(|end| end > due) && storm.world.now > due {
+        if ended.is_none_or(|end| end > due) && sim.world.now > due {
             return Err(format!("operation {at} ({op:?}) sleeps though {key} changed at index {changed}"));
         }
     }

@@ -2,6 +2,6 @@
 
 use crate::Storm;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    storm.world.discovery.watchers.violation.clone().map_or(Ok(()), Err)
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    sim.world.discovery.watchers.violation.clone().map_or(Ok(()), Err)
 }

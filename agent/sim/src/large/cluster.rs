@@ -75,13 +75,13 @@ impl Cluster {
             self.world.call(client, Method::Put, "/v1/agent/service/register", &body.to_string());
         }
         let upstream = self.upstream(client);
-        self.world.spawn_own(client, async move |desk| {
+        self.world.spawn_own(client, async move |host| {
             loop {
-                dns::look_up(desk.clone(), &upstream).await;
-                let next = desk.now() + LOOKUP_INTERVAL;
+                dns::look_up(host.clone(), &upstream).await;
+                let next = host.now() + LOOKUP_INTERVAL;
                 // A pause ends early when the servers change.
-                while desk.now() < next {
-                    desk.pause(next.since(desk.now()), desk.leadership()).await;
+                while host.now() < next {
+                    host.pause(next.since(host.now()), host.leadership()).await;
                 }
             }
         });

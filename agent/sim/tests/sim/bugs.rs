@@ -60,11 +60,11 @@ struct Outcome {
 
 fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
     match catch_unwind(AssertUnwindSafe(|| situation(seed, bug))) {
-        Ok(Ran { storm, violated }) => {
-            let general = broken(&storm).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
-            let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&storm.world).err()?)));
+        Ok(Ran { sim, violated }) => {
+            let general = broken(&sim).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
+            let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&sim.world).err()?)));
             let violations = violated.into_iter().chain(general).chain(plain).collect();
-            Outcome { trace: storm.world.trace.hash(), violations, plan: storm.plan }
+            Outcome { trace: sim.world.trace.hash(), violations, plan: sim.plan }
         }
         Err(panic) => {
             let words = panic.downcast_ref::<String>().cloned();

@@ -79,10 +79,7 @@ fn without_the_write(seed: u64, bug: Option<Bug>, is_rolled_back: bool) -> Scena
 
 pub(crate) fn damaged_voter(seed: u64, bug: Option<Bug>) -> Ran {
     let Scenario { world, .. } = without_the_write(seed, bug, false);
-    Ran {
-        storm: Storm::over(seed, world, vec!["the end of one log is damaged".to_owned()], 60 * SECOND),
-        violated: None,
-    }
+    Ran { sim: Storm::over(seed, world, vec!["the end of one log is damaged".to_owned()], 60 * SECOND), violated: None }
 }
 
 /// Whether a server starts, and then stops because it differs.
@@ -100,7 +97,7 @@ pub(crate) fn older_copy(seed: u64, bug: Option<Bug>) -> Ran {
     let found = conditions(&mut world, CLIENT);
     let is_reported = has_stopped && found.iter().filter(|one| one.ends_with("/replica-diverged")).count() == 2;
     let violated = (!is_reported).then(|| ("reported", format!("stopped: {has_stopped}, conditions: {found:?}")));
-    Ran { storm: Storm::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
+    Ran { sim: Storm::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
 }
 
 #[test]

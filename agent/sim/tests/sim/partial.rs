@@ -41,10 +41,10 @@ fn pause(algorithm: Algorithm, seed: u64, cut: Cut) -> Option<u64> {
         assert_eq!(world.logs.elections.len(), elections, "{algorithm}, seed {seed}: the new leader stays");
     }
     world.supervised = true;
-    let storm = Storm::over(seed, world, Vec::new(), 40 * SECOND);
+    let sim = Storm::over(seed, world, Vec::new(), 40 * SECOND);
     // Most writes fall into the pause, and all of them on one key.
     for Invariant { name, check } in INVARIANTS.iter().filter(|one| !["progress", "linearizable"].contains(&one.name)) {
-        assert_eq!(check(&storm), Ok(()), "{name} with {algorithm}, seed {seed}");
+        assert_eq!(check(&sim), Ok(()), "{name} with {algorithm}, seed {seed}");
     }
     pause
 }

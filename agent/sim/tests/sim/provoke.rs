@@ -18,7 +18,7 @@ pub(crate) type Violation = (&'static str, String);
 
 /// A finished situation.
 pub(crate) struct Ran {
-    pub(crate) storm: Storm,
+    pub(crate) sim: Storm,
     pub(crate) violated: Option<Violation>,
 }
 
@@ -66,7 +66,7 @@ impl Scene {
     }
 
     fn over(self) -> Ran {
-        Ran { storm: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
+        Ran { sim: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
     }
 }
 
@@ -249,7 +249,7 @@ pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
         world.start_later(late, 100 * MS);
         world.run(40 * SECOND);
     }
-    Ran { storm: Storm::over(seed, world, plan, CALM), violated: None }
+    Ran { sim: Storm::over(seed, world, plan, CALM), violated: None }
 }
 
 /// The directory of one follower is emptied while the other one lags behind. Then the leader is cut off.

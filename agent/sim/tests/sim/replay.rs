@@ -60,12 +60,12 @@ struct Ended {
 }
 
 fn run(seed: u64) -> Ended {
-    let ended = |storm: Storm| Ended {
+    let ended = |sim: Storm| Ended {
         seed,
-        trace: (storm.world.trace.hash(), storm.world.trace.events),
-        plan: storm.plan.join("\n  "),
-        faults: storm.faults.keys().copied().collect(),
-        broken: broken(&storm),
+        trace: (sim.world.trace.hash(), sim.world.trace.events),
+        plan: sim.plan.join("\n  "),
+        faults: sim.faults.keys().copied().collect(),
+        broken: broken(&sim),
     };
     let panicked =
         |_| Ended { seed, trace: (0, 0), plan: "it panicked".to_owned(), faults: Vec::new(), broken: Vec::new() };

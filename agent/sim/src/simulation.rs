@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 
 const KEYS: u64 = 12;
 /// Longest and shortest duration of the recovery phase, in ns. It ends when the cluster has converged.
-const CALM_MAX: u64 = 180 * SECOND;
-const CALM: u64 = 35 * SECOND;
+const RECOVERY_MAX: u64 = 180 * SECOND;
+const RECOVERY_MIN: u64 = 35 * SECOND;
 /// Maximum time until a fault restarts what it stopped, in ns.
-const STARTED_BY: u64 = 10 * SECOND;
+const RESTART_DELAY_MAX: u64 = 10 * SECOND;
 /// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
 const LOG_BYTES_MAX: usize = 8 << 10;
 /// Maximum time to install a snapshot, in ns: as long as for a large one on a busy disk.
@@ -63,20 +63,20 @@ impl Plan {
         let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
-        let mut storm = Storm::new(self.seed, world, Vec::new());
-        storm.world.run_until(30 * SECOND, |world| world.leader().is_some());
-        if storm.world.production {
+        let mut sim = Storm::new(self.seed, world, Vec::new());
+        sim.world.run_until(30 * SECOND, |world| world.leader().is_some());
+        if sim.world.production {
             // Client agents get their certificates.
-            storm.world.run(2 * SECOND);
+            sim.world.run(2 * SECOND);
         }
-        storm.world.start_discovery();
+        sim.world.start_discovery();
         for node in 0..self.servers + self.clients {
-            storm.register(node);
+            sim.register(node);
         }
-        storm.world.run(2 * SECOND);
-        storm.rage(self.rage);
-        storm.calm_down();
-        storm
+        sim.world.run(2 * SECOND);
+        sim.run_faults(self.rage);
+        sim.run_recovery();
+        sim
     }
 }
 
@@ -90,7 +90,7 @@ pub struct Death {
 }
 
 /// A log store that was damaged while its server was down.
-pub(super) struct Rot {
+pub(super) struct Corruption {
     pub(super) node: usize,
     pub(super) since: u64,
     /// When the operator emptied it, if that was necessary.
@@ -111,10 +111,10 @@ pub struct Storm {
     pub(super) rng: Rng,
     /// RNG of the clients that lock keys. It is separate, so that the other clients and the faults do not depend on
     /// them.
-    pub(super) lockers: Rng,
-    pub(super) rotten: Vec<Rot>,
+    pub(super) lock_rng: Rng,
+    pub(super) corruptions: Vec<Corruption>,
     /// Members that the operator forced to leave, and when last.
-    sent_away: BTreeMap<String, u64>,
+    forced_to_leave: BTreeMap<String, u64>,
     /// Number of machines that moved to another address.
     pub(super) moves: u8,
 }
@@ -122,18 +122,30 @@ pub struct Storm {
 impl Storm {
     fn new(seed: u64, world: World, plan: Vec<String>) -> Self {
         let rng = Rng::new(seed ^ 0x5707_3a11);
-        let lockers = Rng::new(seed ^ 0x10c4_e125);
+        let lock_rng = Rng::new(seed ^ 0x10c4_e125);
         let faults = BTreeMap::new();
-        let sent_away = BTreeMap::new();
-        Self { seed, world, plan, faults, calm: 0, death: None, rng, lockers, rotten: Vec::new(), sent_away, moves: 0 }
+        let forced_to_leave = BTreeMap::new();
+        Self {
+            seed,
+            world,
+            plan,
+            faults,
+            calm: 0,
+            death: None,
+            rng,
+            lock_rng,
+            corruptions: Vec::new(),
+            forced_to_leave,
+            moves: 0,
+        }
     }
 
     /// Runs only the recovery phase, for `calm` ns, on a `world` whose faults are described in `plan`.
     pub fn over(seed: u64, world: World, plan: Vec<String>, calm: u64) -> Self {
-        let mut storm = Self::new(seed, world, plan);
-        storm.clear_up();
-        storm.world.run(calm);
-        storm
+        let mut sim = Self::new(seed, world, plan);
+        sim.end_faults();
+        sim.world.run(calm);
+        sim
     }
 
     /// The machines whose operators want them to run.
@@ -143,14 +155,16 @@ impl Storm {
 
     /// Whether an observation was made on a server with a damaged log store.
     pub fn damaged(&self, seen: &Seen) -> bool {
-        let when = |rot: &Rot| rot.since <= seen.at && rot.emptied.is_none_or(|emptied| seen.at <= emptied);
-        self.rotten.iter().any(|rot| rot.node == seen.node && when(rot))
+        let when = |corruption: &Corruption| {
+            corruption.since <= seen.at && corruption.emptied.is_none_or(|emptied| seen.at <= emptied)
+        };
+        self.corruptions.iter().any(|corruption| corruption.node == seen.node && when(corruption))
     }
 
     /// Records a fault in the trace and in the run's description.
-    pub(super) fn note(&mut self, words: String) {
-        self.world.trace.text(&words);
-        self.plan.push(format!("{:>8.3} s  {words}", self.world.now as f64 / SECOND as f64));
+    pub(super) fn note(&mut self, description: String) {
+        self.world.trace.text(&description);
+        self.plan.push(format!("{:>8.3} s  {description}", self.world.now as f64 / SECOND as f64));
     }
 
     pub(super) fn below(&mut self, bound: usize) -> usize {
@@ -164,44 +178,44 @@ impl Storm {
     }
 
     /// The fault phase: client operations every few ms, and a fault every few seconds.
-    fn rage(&mut self, span: u64) {
+    fn run_faults(&mut self, span: u64) {
         let end = self.world.now + span;
         let mut next_fault = self.world.now + self.rng.below(2 * SECOND);
         while self.world.now < end {
-            self.operate();
-            if self.lockers.below(3) == 0 {
-                self.work_on_locks();
+            self.client_operation();
+            if self.lock_rng.below(3) == 0 {
+                self.lock_operation();
             }
             if self.world.now >= next_fault {
-                self.fault();
+                self.inject_fault();
                 next_fault = self.world.now + SECOND + self.rng.below(4 * SECOND);
             }
-            self.tend();
+            self.wipe_unrecoverable_log();
             let pause = 5 * MS + self.rng.below(60 * MS);
             self.world.run(pause);
         }
     }
 
     /// Injects one fault, chosen by weight. If it is impossible now, heals the cluster instead.
-    fn fault(&mut self) {
-        let mut drawn = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
+    fn inject_fault(&mut self) {
+        let mut choice = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
         for fault in FAULTS {
-            if drawn < fault.weight {
-                let done = (fault.strike)(self);
+            if choice < fault.weight {
+                let done = (fault.inject)(self);
                 let name = if done { fault.name } else { "heal" };
                 if !done {
                     self.note("the network heals and disks have room".to_owned());
-                    self.mend();
+                    self.heal();
                 }
                 *self.faults.entry(name).or_default() += 1;
                 return;
             }
-            drawn -= fault.weight;
+            choice -= fault.weight;
         }
     }
 
     /// Does one random operation of a client, through any node.
-    fn operate(&mut self) {
+    fn client_operation(&mut self) {
         let node = self.below(self.world.nodes.len());
         let key = format!("key-{}", self.rng.below(KEYS));
         let value = format!("v{}", self.world.history.len());
@@ -209,13 +223,13 @@ impl Storm {
             0..7 => self.world.put(node, &key, &value),
             7 => self.world.delete(node, &key),
             8..11 => {
-                let index = self.learnt(&key);
+                let index = self.last_modify_index(&key);
                 self.world.cas(node, &key, &value, index)
             }
             11..15 => self.world.get(node, &key, Mode::Default),
             15 | 16 => self.world.get(node, &key, Mode::Consistent),
             17 | 18 => self.world.get(node, &key, Mode::Stale),
-            19 | 20 => self.work_on_services(node),
+            19 | 20 => self.service_operation(node),
             _ => {
                 let seen = self.world.process(node).map_or(1, |process| process.view.store.index().0.max(1));
                 self.world.wait(node, &key, seen, 1_000 + self.rng.below(120_000))
@@ -224,7 +238,7 @@ impl Storm {
     }
 
     /// The `ModifyIndex` in the last response about this key; 0 if there was none, or no value.
-    fn learnt(&self, key: &str) -> u64 {
+    fn last_modify_index(&self, key: &str) -> u64 {
         let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
             (Kind::Get { key: theirs, .. }, Some((_, Ended::Found { modified, .. }))) if theirs == key => {
                 Some(*modified)
@@ -234,7 +248,7 @@ impl Storm {
         answers.next().unwrap_or(0)
     }
 
-    pub(super) fn work_on_services(&mut self, node: usize) -> usize {
+    pub(super) fn service_operation(&mut self, node: usize) -> usize {
         let extra = self.rng.below(3);
         let (target, body) = match self.rng.below(6) {
             0 | 1 => {
@@ -251,23 +265,24 @@ impl Storm {
     }
 
     /// Empties the log store of a server that refuses to run with the damage, as an operator would.
-    fn tend(&mut self) {
-        let refuses = |rot: &Rot| {
-            let dead =
-                |seen: &Seen| seen.node == rot.node && seen.at >= rot.since && matches!(seen.sight, Sight::Dead(_));
-            rot.emptied.is_none()
-                && self.world.nodes[rot.node].process.is_none()
+    fn wipe_unrecoverable_log(&mut self) {
+        let refuses = |corruption: &Corruption| {
+            let dead = |seen: &Seen| {
+                seen.node == corruption.node && seen.at >= corruption.since && matches!(seen.sight, Sight::Dead(_))
+            };
+            corruption.emptied.is_none()
+                && self.world.nodes[corruption.node].process.is_none()
                 && self.world.seen.iter().rev().take(64).any(dead)
         };
-        let Some(place) = self.rotten.iter().position(refuses) else { return };
-        let node = self.rotten[place].node;
-        self.rotten[place].emptied = Some(self.world.now);
+        let Some(position) = self.corruptions.iter().position(refuses) else { return };
+        let node = self.corruptions[position].node;
+        self.corruptions[position].emptied = Some(self.world.now);
         self.note(format!("server {node} does not go on with what rotted: it is emptied"));
         self.world.wipe_log(node);
         *self.faults.entry("rot-refused").or_default() += 1;
     }
 
-    pub(super) fn mend(&mut self) {
+    pub(super) fn heal(&mut self) {
         self.world.net.heal();
         for node in &self.world.nodes {
             node.disk.fill(false);
@@ -275,9 +290,9 @@ impl Storm {
         }
     }
 
-    fn clear_up(&mut self) {
+    fn end_faults(&mut self) {
         self.note("calm".to_owned());
-        self.mend();
+        self.heal();
         self.calm = self.world.now;
         for node in 0..self.world.nodes.len() {
             self.world.start_later(node, SECOND);
@@ -285,55 +300,56 @@ impl Storm {
     }
 
     /// The recovery phase: ends all faults, waits for convergence, tests failure detection, and reads all keys.
-    fn calm_down(&mut self) {
-        self.clear_up();
+    fn run_recovery(&mut self) {
+        self.end_faults();
         self.world.run(5 * SECOND);
-        if self.settle(CALM_MAX) {
-            self.lose_one();
-            self.settle(CALM_MAX);
+        if self.await_convergence(RECOVERY_MAX) {
+            self.crash_one_node();
+            self.await_convergence(RECOVERY_MAX);
         }
-        let rest = (self.calm + CALM).saturating_sub(self.world.now);
+        let rest = (self.calm + RECOVERY_MIN).saturating_sub(self.world.now);
         self.world.run(rest);
-        self.look_again();
+        self.final_reads();
     }
 
     /// Forces members to leave that are gone for good, as an operator would.
-    fn send_away(&mut self) {
+    fn force_leave_gone(&mut self) {
         let Some(leader) = self.world.leader() else { return };
         let gone: Vec<String> = self.world.process(leader).map_or_else(Vec::new, |process| {
             let unwanted = |name: &str| self.world.nodes.iter().any(|node| !node.wanted && node.name == name);
-            let lately = |name: &str| self.sent_away.get(name).is_some_and(|at| self.world.now < at + 10 * SECOND);
+            let is_recent =
+                |name: &str| self.forced_to_leave.get(name).is_some_and(|at| self.world.now < at + 10 * SECOND);
             let dead = process.local.members.iter().filter(|member| member.status == MemberStatus::Dead);
-            dead.map(|member| member.name.to_string()).filter(|name| unwanted(name) && !lately(name)).collect()
+            dead.map(|member| member.name.to_string()).filter(|name| unwanted(name) && !is_recent(name)).collect()
         });
         for name in gone {
             self.note(format!("{name} is sent away"));
             self.world.call(leader, Method::Put, &format!("/v1/agent/force-leave/{name}"), "");
-            self.sent_away.insert(name, self.world.now);
+            self.forced_to_leave.insert(name, self.world.now);
         }
     }
 
     /// Runs until the cluster has converged, for at most `timeout` ns. Returns whether it has.
-    fn settle(&mut self, most: u64) -> bool {
-        let end = self.world.now + most;
-        while !invariant::settled(self) {
+    fn await_convergence(&mut self, timeout: u64) -> bool {
+        let end = self.world.now + timeout;
+        while !invariant::has_converged(self) {
             if self.world.now >= end {
                 return false;
             }
-            self.tend();
-            self.send_away();
+            self.wipe_unrecoverable_log();
+            self.force_leave_gone();
             self.world.run(SECOND / 2);
         }
         true
     }
 
     /// Crashes one node of the healthy cluster, measures how long detection takes, and restarts it.
-    fn lose_one(&mut self) {
+    fn crash_one_node(&mut self) {
         // Wait until all restarts scheduled by the last faults are done, so that none of them restarts the node.
-        self.world.run_to(self.calm + STARTED_BY);
+        self.world.run_to(self.calm + RESTART_DELAY_MAX);
         let leader = self.world.leader();
-        let mortal: Vec<usize> = self.wanted().map(|(at, _)| at).filter(|at| Some(*at) != leader).collect();
-        let node = mortal[self.below(mortal.len())];
+        let candidates: Vec<usize> = self.wanted().map(|(at, _)| at).filter(|at| Some(*at) != leader).collect();
+        let node = candidates[self.below(candidates.len())];
         self.note(format!("node {node} dies in the calm"));
         self.world.crash(node, true);
         let died = self.world.now;
@@ -344,13 +360,13 @@ impl Storm {
                 process.and_then(|process| process.view.store.check(&name, SERF_HEALTH).map(|check| check.status));
             health == Some(Status::Critical)
         };
-        let told = self.world.run_until(60 * SECOND, critical);
-        self.death = Some(Death { node, died, critical: told.then_some(self.world.now) });
+        let is_detected = self.world.run_until(60 * SECOND, critical);
+        self.death = Some(Death { node, died, critical: is_detected.then_some(self.world.now) });
         self.world.start(node);
     }
 
     /// Reads every key once more, on two nodes.
-    fn look_again(&mut self) {
+    fn final_reads(&mut self) {
         for number in 0..KEYS {
             let wanted: Vec<usize> = self.wanted().map(|(at, _)| at).collect();
             let first = wanted[self.below(wanted.len())];
@@ -359,8 +375,8 @@ impl Storm {
             self.world.get(first, &key, Mode::Consistent);
             self.world.get(second, &key, Mode::Default);
         }
-        let over = |world: &World| world.history.iter().rev().take(64).all(|op| op.ended.is_some());
-        self.world.run_until(20 * SECOND, over);
-        self.settle(30 * SECOND);
+        let all_ended = |world: &World| world.history.iter().rev().take(64).all(|op| op.ended.is_some());
+        self.world.run_until(20 * SECOND, all_ended);
+        self.await_convergence(30 * SECOND);
     }
 }

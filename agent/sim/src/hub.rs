@@ -1,8 +1,8 @@
 //! The hub's thread: messages reach it in order, after a short delay (`runtime/src/driver/hub.rs`).
 
 use super::bug;
-use super::host::Given;
-use super::world::{Happening, MS, World};
+use super::host::TaskResponse;
+use super::world::{MS, SimEvent, World};
 use lictor_api::hub::{Evaluated, Found, Full, Thresholds, Unheard, WaitId, Waiter};
 use lictor_catalog::Touched;
 use lictor_core::view::{LocalView, View};
@@ -23,24 +23,24 @@ pub(super) const fn thresholds(coin: u8) -> Thresholds {
 }
 
 impl World {
-    pub(super) fn tell_hub(&mut self, node: usize, message: Message) {
+    pub(super) fn send_to_hub(&mut self, node: usize, message: Message) {
         if matches!(message, Message::Published(..)) {
             self.publications += 1;
-            if !bug::heard(self.setup.bug, self.publications) {
+            if !bug::reaches_hub(self.setup.bug, self.publications) {
                 return;
             }
         }
         let wait = self.rng.below(MS / 2);
         let now = self.now;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         process.hub_free_at = process.hub_free_at.max(now + wait);
         let when = process.hub_free_at;
-        self.at(when, node, Happening::Hub(message));
+        self.schedule(when, node, SimEvent::Hub(message));
     }
 
-    pub(super) fn hub(&mut self, node: usize, message: Message) {
+    pub(super) fn handle_hub_message(&mut self, node: usize, message: Message) {
         let now = self.nodes[node].local_now(self.now);
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         let mut answers = Vec::new();
         let mut refused = None;
         match message {
@@ -57,35 +57,35 @@ impl World {
         }
         process.hub.timer(now, &mut answers);
         if let Some(id) = refused {
-            self.give(node, id, Given::Found(Err(Unheard::Full(Full))));
+            self.complete_request(node, id, TaskResponse::Found(Err(Unheard::Full(Full))));
         }
-        self.hub_answers(node, answers);
+        self.deliver_hub_results(node, answers);
     }
 
     pub(super) fn hub_timer(&mut self, node: usize) {
         let now = self.nodes[node].local_now(self.now);
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         process.hub_timer = None;
         let mut answers = Vec::new();
         process.hub.timer(now, &mut answers);
-        self.hub_answers(node, answers);
+        self.deliver_hub_results(node, answers);
     }
 
-    fn hub_answers(&mut self, node: usize, answers: Vec<(u64, Found)>) {
+    fn deliver_hub_results(&mut self, node: usize, answers: Vec<(u64, Found)>) {
         for (id, found) in answers {
             self.trace.mix(&[self.now, node as u64, 200, id, found.index.0]);
-            self.give(node, id, Given::Found(Ok(found)));
+            self.complete_request(node, id, TaskResponse::Found(Ok(found)));
         }
-        while let Some(evaluation) = self.running(node).and_then(|process| process.hub.next_evaluation()) {
+        while let Some(evaluation) = self.process_mut(node).and_then(|process| process.hub.next_evaluation()) {
             let when = self.now + self.rng.below(20 * MS);
-            self.at(when, node, Happening::Hub(Message::Evaluated(Box::new(evaluation.run()))));
+            self.schedule(when, node, SimEvent::Hub(Message::Evaluated(Box::new(evaluation.run()))));
         }
         let clock = self.nodes[node].clock;
-        let Some(process) = self.running(node) else { return };
+        let Some(process) = self.process_mut(node) else { return };
         let due = process.hub.deadline().map(|deadline| clock.when(deadline));
         if let Some(due) = due.filter(|due| process.hub_timer.is_none_or(|set| set > *due)) {
             process.hub_timer = Some(due);
-            self.at(due, node, Happening::HubTimer);
+            self.schedule(due, node, SimEvent::HubTimer);
         }
     }
 }
