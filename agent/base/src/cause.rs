@@ -1,4 +1,4 @@
-//! Reasons of system errors, in words.
+//! Messages for operating system errors.
 
 use nix::errno::Errno;
 use std::io;

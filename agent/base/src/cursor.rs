@@ -9,7 +9,7 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(20);
 /// For responses without an index.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Decides which index the next query waits on, and how long to pause before it.
+/// Decides which index the next query waits on, and the delay before it.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     index: Option<u64>,
@@ -29,23 +29,24 @@ impl Cursor {
         self.index
     }
 
-    /// The pause before the next query.
+    /// The delay before the next query.
     pub const fn delay(&self) -> Duration {
         self.delay
     }
 
-    /// Notes a response. Returns whether it follows an outage or has a lower index, as after a restore.
+    /// Records a response. Returns whether it follows an outage or has a lower index, as after a restore.
     pub fn advance(&mut self, index: Option<u64>) -> bool {
         // An index of 0 never blocks.
         let index = index.map(|index| index.max(1));
-        let has_fallen = index.is_some() && index < self.index;
+        let index_went_back = index.is_some() && index < self.index;
         self.index = index;
         self.delay = if index.is_some() { QUERY_INTERVAL } else { POLL_INTERVAL };
         self.backoff = self.first_backoff;
-        std::mem::take(&mut self.has_failed) || has_fallen
+        std::mem::take(&mut self.has_failed) || index_went_back
     }
 
-    /// Notes a failure. The next server may have a lower index, as in a rebuilt cluster, so the next query does not block.
+    /// Records a failure. The next query does not block, since the next server may have a lower index, as in a rebuilt
+    /// cluster.
     pub fn fail(&mut self, rng: &mut Rng) {
         self.has_failed = true;
         self.index = None;

@@ -1,4 +1,4 @@
-//! What the properties of all areas share.
+//! Helpers shared by the fuzz targets and property tests of all crates.
 
 use std::fmt::Debug;
 

@@ -1,8 +1,8 @@
 //! Metrics as values: samples, the report of one interval, and the names of its rows.
 //!
-//! Nothing here counts or reads a clock. Events are counted where they happen (`runtime/src/telemetry/meter.rs`, and [`Counts`]
-//! inside the agent itself); the JSON and Prometheus formats are in `http/wire/metrics.rs`. The semantics are those of
-//! go-metrics, which Consul uses.
+//! Nothing here counts or reads a clock. Events are counted where they happen (`runtime/src/telemetry/meter.rs`, and
+//! [`Counts`] inside the agent itself); the JSON and Prometheus formats are in `http/wire/metrics.rs`. The semantics
+//! are those of go-metrics, which Consul uses.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ impl Sample {
     }
 }
 
-/// Upper bounds of a histogram's buckets in seconds. One more has no bound.
+/// Upper bounds of a histogram's buckets, in seconds. A last bucket is unbounded.
 pub const BOUNDS: [f64; 14] =
     [0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
@@ -73,7 +73,7 @@ impl Histogram {
         BOUNDS.partition_point(|bound| *bound < seconds)
     }
 
-    /// Each bound with the number of durations up to it, as Prometheus has them. The last is `+Inf`.
+    /// Each bound with the cumulative count up to it, as Prometheus expects. The last bound is `+Inf`.
     #[doc(hidden)]
     pub fn cumulative(&self) -> impl Iterator<Item = (String, u64)> {
         let totals = self.buckets.iter().scan(0, |total, count| {
@@ -117,7 +117,7 @@ pub struct Report {
     pub gauges: Vec<Row<f64>>,
     pub counters: Vec<Row<Sample>>,
     pub samples: Vec<Row<Sample>>,
-    /// Only in a report about all since the start.
+    /// Filled only in the report of all metrics since the start.
     pub histograms: Vec<Row<Histogram>>,
 }
 

@@ -10,22 +10,22 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
 fn distance(a: &str, b: &str) -> usize {
     let a: Vec<char> = a.chars().take(128).collect();
     let b: Vec<char> = b.chars().collect();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    let mut before = vec![0; b.len() + 1];
+    let mut previous: Vec<usize> = (0..=b.len()).collect();
+    let mut before_previous = vec![0; b.len() + 1];
     let mut row = vec![0; b.len() + 1];
     for (i, x) in a.iter().enumerate() {
         row[0] = i + 1;
         for (j, y) in b.iter().enumerate() {
-            let mut best = (last[j + 1] + 1).min(row[j] + 1).min(last[j] + usize::from(x != y));
+            let mut best = (previous[j + 1] + 1).min(row[j] + 1).min(previous[j] + usize::from(x != y));
             if i > 0 && j > 0 && x == &b[j - 1] && &a[i - 1] == y {
-                best = best.min(before[j - 1] + 1);
+                best = best.min(before_previous[j - 1] + 1);
             }
             row[j + 1] = best;
         }
-        std::mem::swap(&mut before, &mut last);
-        std::mem::swap(&mut last, &mut row);
+        std::mem::swap(&mut before_previous, &mut previous);
+        std::mem::swap(&mut previous, &mut row);
     }
-    last.last().copied().unwrap_or_default()
+    previous.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Which web pages may send requests from a browser. A browser sends whatever a page requests, and names the page's site
-//! in `Origin`; other clients send no such header.
+//! Which web pages may send requests from a browser. A browser sends whatever a page requests, and names the page's
+//! site in `Origin`; other clients send no such header.
 
 use http::{HeaderMap, header};
 use std::net::IpAddr;
@@ -16,10 +16,10 @@ pub struct Origins {
 }
 
 impl Origins {
-    /// The reason to refuse a write that a page of another site has requested. `host` is the host that the request was sent
-    /// to: if that name is not this agent's, the other site may have pointed it at the agent.
+    /// The reason to refuse a write that a page of another site has requested. `host` is the host that the request was
+    /// sent to: if that name is not this agent's, the other site may have pointed it at the agent.
     pub fn refuse(&self, origin: &str, host: &str) -> Option<String> {
-        let own = || is_same(origin, host) && self.is_own(name(host));
+        let own = || is_same_origin(origin, host) && self.is_own(host_name(host));
         if origin.is_empty() || own() || self.allows(origin) {
             return None;
         }
@@ -33,7 +33,7 @@ impl Origins {
     /// rebinding), and its page could then read the response.
     #[doc(hidden)]
     pub fn refuse_host(&self, origin: &str, host: &str) -> Option<String> {
-        let trusted = self.is_own(name(host)) || (!origin.is_empty() && self.allows(origin));
+        let trusted = self.is_own(host_name(host)) || (!origin.is_empty() && self.allows(origin));
         (!trusted).then(|| {
             format!(
                 "browsers may not reach this agent as {host:?}: use its address, or add the name to ui_config.hosts"
@@ -46,15 +46,15 @@ impl Origins {
     }
 
     fn is_own(&self, name: &str) -> bool {
-        let is = |own: &str| name.eq_ignore_ascii_case(own);
-        let below = |domain: &String| {
+        let equals = |own: &str| name.eq_ignore_ascii_case(own);
+        let is_subdomain = |domain: &String| {
             let host = name.len().checked_sub(domain.len() + 1).and_then(|at| name.split_at_checked(at));
             host.is_some_and(|(_, end)| end.strip_prefix('.').is_some_and(|end| end.eq_ignore_ascii_case(domain)))
         };
         name.parse::<IpAddr>().is_ok()
-            || is("localhost")
-            || self.hosts.iter().any(|own| is(own))
-            || self.domains.iter().any(|domain| !domain.is_empty() && below(domain))
+            || equals("localhost")
+            || self.hosts.iter().any(|own| equals(own))
+            || self.domains.iter().any(|domain| !domain.is_empty() && is_subdomain(domain))
     }
 }
 
@@ -63,22 +63,22 @@ impl Origins {
 pub fn is_browser(headers: &HeaderMap) -> bool {
     let has = |name: &str| headers.contains_key(name);
     let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-    // Node's `fetch` names a language too, but with a lone `Sec-Fetch-Mode`, which no page can send.
+    // Node's `fetch` also sends `Accept-Language`, but with a lone `Sec-Fetch-Mode`, which no page can send.
     let language = has("accept-language") && !has("sec-fetch-mode");
     let mozilla = agent.starts_with("Mozilla/") && !agent.contains("PowerShell/");
     mozilla || language || ["origin", "referer", "sec-fetch-site"].into_iter().any(has)
 }
 
 /// Whether a page of this origin came from this host. Default ports may be left out.
-fn is_same(origin: &str, host: &str) -> bool {
+fn is_same_origin(origin: &str, host: &str) -> bool {
     let Some((scheme, authority)) = origin.split_once("://") else { return false };
     let port = if scheme == "https" { ":443" } else { ":80" };
-    let plain = |authority: &str| authority.strip_suffix(port).unwrap_or(authority).to_ascii_lowercase();
-    !authority.is_empty() && plain(authority) == plain(host)
+    let normalize = |authority: &str| authority.strip_suffix(port).unwrap_or(authority).to_ascii_lowercase();
+    !authority.is_empty() && normalize(authority) == normalize(host)
 }
 
 /// A host without its port, and without the brackets of an IPv6 address.
-fn name(host: &str) -> &str {
+fn host_name(host: &str) -> &str {
     if let Some((address, _)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return address;
     }

@@ -105,7 +105,8 @@ impl Gossip {
         self.checks.retain(|_, check| (check.purpose, check.target) != (CheckPurpose::Sweep, identity));
     }
 
-    /// The dial of a check was answered. A missing response decides nothing: a firewall may let only UDP through.
+    /// Handles the response to a check's TCP ping. A missing response decides nothing: a firewall may let only UDP
+    /// through.
     pub(super) fn on_check_response(&mut self, now: Instant, number: u64, from: Identity, incarnation: u16) {
         let Some(check) = self.checks.get(&number).filter(|check| check.target.id == from.id) else { return };
         if let CheckPurpose::Confirm(suspected) | CheckPurpose::Exited(suspected) = check.purpose
@@ -157,8 +158,8 @@ impl Gossip {
         }
     }
 
-    /// Random probes take long to find the last of many failures. So once there are two, each agent checks the members whose
-    /// IDs follow its own.
+    /// Random probes take long to find the last of many failures. So once there are two, each agent checks the members
+    /// whose IDs follow its own.
     pub(super) fn sweep(&mut self, now: Instant) {
         if now < self.next_sweep || self.suspicions.values().filter(|one| one.is_confirmed()).nth(1).is_none() {
             return;

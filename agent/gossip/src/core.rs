@@ -51,8 +51,8 @@ const LEAVE_ROUNDS: u32 = 10;
 const LEAVE_DIRECT_MAX: usize = 64;
 /// Maximum number of members for which every change of the list is reported at once.
 const SMALL_LIST: usize = 128;
-/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a pass
-/// over all members.
+/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a
+/// pass over all members.
 const REPORT_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Servers report this many times as often, since they write the changes to the catalog.
@@ -436,9 +436,9 @@ impl Gossip {
     /// Queues a member's metadata for broadcast. If it is too large for a packet, only push/pull spreads it.
     pub(super) fn broadcast_meta(&mut self, meta: &NodeMeta) {
         let bytes = wire::write(&Item::NodeMeta(meta.clone()));
-        let room =
+        let size_max =
             self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.swim_config.max_packet_size.get());
-        if bytes.len() + 2 <= room {
+        if bytes.len() + 2 <= size_max {
             let transmits = self.retransmit_limit();
             self.broadcasts.push(Key::NodeMeta(meta.id), transmits, || bytes);
             self.urgent = true;
@@ -506,10 +506,10 @@ impl Gossip {
         self.changed = false;
         self.out.push(Output::Changed);
         self.next_report = None;
-        let large = u32::try_from(self.table.live_count().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
-        if large > 0 {
+        let excess = u32::try_from(self.table.live_count().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
+        if excess > 0 {
             let rate = if is_server(&self.meta.tags) { SERVER_LIST_RATE } else { 1 };
-            let at = now + REPORT_DELAY_PER_MEMBER.saturating_mul(large).min(REPORT_DELAY_MAX) / rate;
+            let at = now + REPORT_DELAY_PER_MEMBER.saturating_mul(excess).min(REPORT_DELAY_MAX) / rate;
             self.next_report = Some(at);
             self.timers.set(at, Task::ReportList);
         }

@@ -219,9 +219,9 @@ impl Gossip {
                     return Response::Wait;
                 }
                 // A single row means that the sender only lacks this agent's metadata.
-                let all = state.rows.len() > 1;
+                let wants_all = state.rows.len() > 1;
                 self.merge_request(now, state);
-                Response::State(if all { self.state(now) } else { self.own_row_state(now) })
+                Response::State(if wants_all { self.state(now) } else { self.own_row_state(now) })
             }
             Request::PushPullByName { name, state } => {
                 if let Some(refused) = self.pool_mismatch(&state) {
@@ -311,8 +311,8 @@ impl Gossip {
         }
         let address = entry.identity.address;
         // In a small cluster, a full push/pull costs little more.
-        let small = self.table.entries.len() <= SLICE;
-        let state = if small { self.state(now) } else { self.own_row_state(now) };
+        let is_small = self.table.entries.len() <= SLICE;
+        let state = if is_small { self.state(now) } else { self.own_row_state(now) };
         let request = Request::PushPull { target: id, state };
         self.dial(now, address, DialPurpose::PushPull { target: id, address, is_retry: false }, request);
         let delay = Duration::from_secs(2);

@@ -9,14 +9,14 @@ const SERVERS_MAX: usize = 16;
 const FORMER_ADDRESSES_MAX: usize = 32;
 const LOST_CLUSTERS_MAX: usize = 4;
 
-/// See the module documentation. The host stores it between starts.
+/// The servers and clusters that a client agent has known. The host persists it between starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHistory {
     /// The addresses and node IDs of the servers, when one of them was last alive.
     servers: Vec<(SocketAddr, Uuid)>,
-    /// Addresses that servers have had before, the latest first.
+    /// Earlier addresses of servers, the latest first.
     former_addresses: Vec<SocketAddr>,
-    /// The checksum of `retry_join` during that time.
+    /// The checksum of `retry_join` when a server was last alive.
     retry_join: Option<u32>,
     /// Its checksum in this run, which is not stored.
     configured: u32,
@@ -66,7 +66,7 @@ impl ClusterHistory {
     }
 
     /// Whether a predecessor is a lost cluster of this agent. An older backup names its servers instead of its cluster.
-    pub(crate) fn knows(&self, predecessor: Lineage) -> bool {
+    pub(crate) fn is_own_predecessor(&self, predecessor: Lineage) -> bool {
         self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
     }
 
@@ -83,7 +83,7 @@ impl ClusterHistory {
         self.retry_join.is_some_and(|earlier| earlier != self.configured)
     }
 
-    /// Handles the members of a cluster that has a live server. Returns whether anything has changed.
+    /// Records the servers among the members of a cluster that has a live one. Returns whether anything has changed.
     pub(crate) fn update<'a>(&mut self, members: impl Iterator<Item = &'a Member>) -> bool {
         let mut servers: Vec<_> =
             members.filter(|member| member.status != MemberStatus::Left && member.is_server()).collect();
@@ -101,7 +101,7 @@ impl ClusterHistory {
         true
     }
 
-    /// The agent changes its cluster. `lost`: the old one, if that has no live server.
+    /// Records a change of cluster. `lost` is the old one, if it had no live server.
     pub(crate) fn leave(&mut self, lost: Option<Lineage>) {
         self.servers.clear();
         self.former_addresses.clear();

@@ -31,7 +31,8 @@ impl Suspicion {
         Self { identity, incarnation, since: now, accusers: BTreeSet::new(), confirmations_needed, min }
     }
 
-    /// Records an accuser. Returns `true` if it is new and still shortens the timeout, so that it is worth a broadcast.
+    /// Records an accuser. Returns `true` if it is new and further confirmations still count, so that it is worth a
+    /// broadcast.
     pub(super) fn confirm(&mut self, from: Uuid) -> bool {
         self.accusers.len() <= CONFIRMATIONS && self.accusers.insert(from)
     }

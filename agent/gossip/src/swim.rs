@@ -39,8 +39,8 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
     // foca would also send this notice to a member that refuted in time; ours is sent only when Down was applied.
     swim.notify_down_members = false;
     // The rest of the packet is kept for our items.
-    let room = config.packet_size_max.saturating_sub(overhead) * 4 / 7;
-    swim.max_packet_size = NonZeroUsize::new(room.max(256)).unwrap_or(NonZeroUsize::MIN);
+    let size_max = config.packet_size_max.saturating_sub(overhead) * 4 / 7;
+    swim.max_packet_size = NonZeroUsize::new(size_max.max(256)).unwrap_or(NonZeroUsize::MIN);
     swim
 }
 
@@ -145,36 +145,36 @@ impl Gossip {
             self.append_updates(&mut swim);
         }
         let Ok(length) = u16::try_from(swim.len()) else { return };
-        let room = self.payload_size_max();
+        let size_max = self.payload_size_max();
         let mut payload = [length.to_be_bytes().as_slice(), &swim].concat();
         if let Some(lineage) = self.cluster.lineage {
-            wire::append(&mut payload, &wire::write(&Item::Cluster(lineage)), room);
+            wire::append(&mut payload, &wire::write(&Item::Cluster(lineage)), size_max);
         }
         if let Some(suspicion) = self.suspicions.get(&to.id) {
             // Lifeguard's buddy system: every message to a suspect tells it of the suspicion, so that it can refute at
             // once.
             let message =
                 SuspectMessage { identity: suspicion.identity, incarnation: suspicion.incarnation, from: self.meta.id };
-            wire::append(&mut payload, &wire::write(&Item::Suspect(message)), room);
+            wire::append(&mut payload, &wire::write(&Item::Suspect(message)), size_max);
         }
         if let Some(coordinate) = self.coordinate().filter(|_| is_ack) {
-            wire::append(&mut payload, &wire::write(&Item::Coordinate(coordinate)), room);
+            wire::append(&mut payload, &wire::write(&Item::Coordinate(coordinate)), size_max);
         }
         if is_ack && let Some(digest) = self.digest(now) {
-            wire::append(&mut payload, &wire::write(&Item::Digest(digest)), room);
+            wire::append(&mut payload, &wire::write(&Item::Digest(digest)), size_max);
         }
-        self.broadcasts.fill(|item| wire::append(&mut payload, item, room));
+        self.broadcasts.fill(|item| wire::append(&mut payload, item, size_max));
         self.send_packet(to.address, &payload);
     }
 
     /// Piggybacks pending updates in foca's format. foca's own would lack the members outside its sample.
     fn append_updates(&mut self, swim: &mut Vec<u8>) {
-        let room = self.swim_config.max_packet_size.get();
+        let size_max = self.swim_config.max_packet_size.get();
         let at = swim.len();
         swim.extend([0, 0]);
         let mut count = 0_u16;
         self.updates.fill(|update| {
-            let fits = swim.len() + update.len() <= room;
+            let fits = swim.len() + update.len() <= size_max;
             if fits {
                 swim.extend_from_slice(update);
                 count += 1;

@@ -211,8 +211,7 @@ impl Gossip {
         }
     }
 
-    /// Handles the events of a push/pull. An agent that has known no other member yet, live or dead, ignores the earlier
-    /// ones.
+    /// Merges the events of a push/pull. An agent that has never known another member ignores the earlier ones.
     pub(super) fn merge_events(&mut self, clock: u64, events: Vec<UserEvent>) {
         if self.table.entries.is_empty() {
             self.events.witness(clock);

@@ -23,7 +23,7 @@ const ADJUSTMENTS: usize = 20;
 const SAMPLES: usize = 3;
 /// Distance from the origin, in seconds, at which its pull reaches one second.
 const GRAVITY_RADIUS: f64 = 150.0;
-/// Distance in seconds below which two places count as the same.
+/// Distance in seconds below which two coordinates count as equal.
 const ZERO: f64 = 1e-6;
 /// Maximum round trip that is used: a longer one says nothing about the network.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub(crate) fn origin() -> Coordinate {
     Coordinate::try_from(numbers).expect("its numbers are written above, and finite")
 }
 
-/// See the module documentation.
+/// This agent's coordinate, and the recent measurements that smooth it.
 #[derive(Debug)]
 pub(super) struct Vivaldi {
     coordinate: Coordinate,
@@ -108,7 +108,7 @@ impl Vivaldi {
         self.apply_force(&next, &origin(), -(pull * pull), next.error())
     }
 
-    /// Moves a place away from another one, or towards it if the force is below zero.
+    /// Moves a coordinate away from another one, or towards it if the force is negative.
     fn apply_force(&mut self, current: &Coordinate, other: &Coordinate, force: f64, error: f64) -> Option<Coordinate> {
         let (direction, distance) = self.direction(current.vector(), other.vector());
         let mut vector = *current.vector();
@@ -122,7 +122,8 @@ impl Vivaldi {
         coordinate(vector, height, error, current.adjustment())
     }
 
-    /// The unit vector from `other` to `current`, and their distance. If both are at one coordinate, the direction is random.
+    /// The unit vector from `other` to `current`, and their distance. If both are at one coordinate, the direction is
+    /// random.
     fn direction(&mut self, current: &Vector, other: &Vector) -> (Vector, f64) {
         let difference: Vector = std::array::from_fn(|at| current[at] - other[at]);
         let distance = magnitude(&difference);

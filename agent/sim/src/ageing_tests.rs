@@ -1,5 +1,5 @@
-//! A long life: machines are replaced, booted and paused all along, leaders change, and dates jump. `.ci/seeds` runs it for
-//! 100 times `reconnect_timeout`.
+//! A long life: machines are replaced, booted and paused all along, leaders change, and dates jump. `.ci/seeds` runs it
+//! for 100 times `reconnect_timeout`.
 
 use crate::network_tests::{each_seed, setting};
 use crate::production::Token;
@@ -42,7 +42,7 @@ impl World {
     fn set_date_error(&mut self, node: usize, error_ms: i64) {
         self.nodes[node].date_error_ms = error_ms;
         let unix_ms_at_zero = self.nodes[node].local_now(self.now).unix_ms_at_zero(self.nodes[node].unix_ms(self.now));
-        self.take(node, Lane::Calls, Event::Dated { unix_ms_at_zero });
+        self.deliver(node, Lane::Calls, Event::Dated { unix_ms_at_zero });
     }
 
     /// The boot clock of a virtual machine stands still, and its date does not.

@@ -1,5 +1,5 @@
-//! Carries out effects in the simulated world, in order, as `runtime/src/driver/world.rs`, `disk.rs`, `files.rs` and `gossip.rs`
-//! do.
+//! Carries out effects in the simulated world, in order, as `runtime/src/driver/world.rs`, `disk.rs`, `files.rs` and
+//! `gossip.rs` do.
 
 use super::bug::{self, Bug};
 use super::federation::WAN_DIAL;

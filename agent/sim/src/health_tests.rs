@@ -1,4 +1,5 @@
-//! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300 seeds.
+//! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300
+//! seeds.
 
 use crate::net::Endpoint;
 use crate::network_tests::each_seed;

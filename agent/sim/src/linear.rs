@@ -3,8 +3,8 @@
 //!
 //! A map is linearizable exactly when each of its keys is (Herlihy & Wing's locality), so keys are checked one by one.
 //! For one key this is the search of Wing & Gong (1993) with Lowe's memoization and just-in-time linearization
-//! ("Testing for linearizability", 2017). It goes from response to response, and keeps every possible *configuration*: the
-//! value of the register, and which of the pending operations have already taken effect. Only a response forces an
+//! ("Testing for linearizability", 2017). It goes from response to response, and keeps every possible *configuration*:
+//! the value of the register, and which of the pending operations have already taken effect. Only a response forces an
 //! effect. When a response leaves no configuration, it is the one that cannot be explained.
 //!
 //! Every value is written once. Therefore a write of unknown outcome whose value was read did happen, before that read

@@ -1,5 +1,5 @@
-//! Clients that lock keys during a simulation run: sessions of all kinds, locks that are acquired and released, and writes with
-//! current and old sequencers.
+//! Clients that lock keys during a simulation run: sessions of all kinds, locks that are acquired and released, and
+//! writes with current and old sequencers.
 
 use super::client::call;
 use super::history::{Ended, Kind};

@@ -31,8 +31,8 @@ pub struct Election {
     pub epoch: u64,
     /// The newest position that was committed in an earlier epoch.
     pub agreed: Option<Position>,
-    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was committed before
-    /// it was compacted.
+    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was committed
+    /// before it was compacted.
     pub held: Option<Position>,
 }
 

@@ -1,7 +1,7 @@
 //! Two clusters on one network, with reused addresses and names, late links, and servers that move.
 //!
-//! Two invariants hold. No agent answers from, or writes to, a cluster that it was not told to join. And within two retry
-//! intervals of `retry_join` leading to its servers, every agent is back. `.ci/seeds` runs more seeds.
+//! Two invariants hold. No agent answers from, or writes to, a cluster that it was not told to join. And within two
+//! retry intervals of `retry_join` leading to its servers, every agent is back. `.ci/seeds` runs more seeds.
 
 use crate::{Ended, Mode, SECOND, Setup, World, dns};
 use lictor_api::call::Method;

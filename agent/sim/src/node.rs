@@ -92,7 +92,7 @@ pub struct Node {
     pub(super) lineage: Option<Lineage>,
     /// Stored with `peers`.
     pub(super) history: ClusterHistory,
-    /// The feature level that an operator has pinned it to.
+    /// The feature level at which it holds the cluster, persisted across starts.
     pub(super) hold: Option<u32>,
     /// The feature level that it announces, if it stands for an earlier release.
     pub(super) level: Option<u32>,

@@ -1,5 +1,5 @@
-//! A production cluster as `lictor secure init` makes it: default deny, certificates from the servers, and a narrow token
-//! for each node and service.
+//! A production cluster as `lictor secure init` makes it: default deny, certificates from the servers, and a narrow
+//! token for each node and service.
 
 use super::discovery::SERVICES;
 use super::world::{SECOND, Setup, World};

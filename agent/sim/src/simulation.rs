@@ -50,7 +50,7 @@ impl Plan {
         Self { algorithm, seed, servers, clients: usize::try_from(clients).unwrap_or(1), rage: 40 * SECOND, bug: None }
     }
 
-    /// Runs the whole simulation run.
+    /// Executes the simulation run.
     pub fn run(self) -> Storm {
         let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);

@@ -1,4 +1,5 @@
-//! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP is.
+//! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP
+//! is.
 
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};

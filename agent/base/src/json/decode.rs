@@ -39,7 +39,7 @@ impl<'a> Object<'a> {
     /// value, and unknown keys are ignored. serde's `default`, `alias` and `flatten` are not supported.
     ///
     /// # Errors
-    /// That of the first invalid field.
+    /// The error of the first invalid field.
     pub fn decode<T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
         Self::of(value)?;
         T::deserialize(Decoder::new("", Some(value)))
@@ -71,8 +71,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn object(&self) -> Result<Object<'a>, BadField> {
-        let want = if self.in_list { "a list of objects" } else { "an object" };
-        self.field().typed(want, Value::as_object).map(Object)
+        let expected = if self.in_list { "a list of objects" } else { "an object" };
+        self.field().typed(expected, Value::as_object).map(Object)
     }
 }
 
@@ -117,8 +117,8 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
     }
 
     fn deserialize_string<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        let want = if self.in_list { "a list of strings" } else { "a string" };
-        visitor.visit_borrowed_str(self.field().typed(want, Value::as_str)?.unwrap_or_default())
+        let expected = if self.in_list { "a list of strings" } else { "a string" };
+        visitor.visit_borrowed_str(self.field().typed(expected, Value::as_str)?.unwrap_or_default())
     }
 
     fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {

@@ -58,7 +58,9 @@ impl Gossip {
 
     /// Records `from` as a successor if its cluster was restored from a backup of this agent's.
     pub(crate) fn note_predecessors(&mut self, ticket: u64, from: SocketAddr, predecessors: &[Lineage]) {
-        let is_own = |cluster: &Lineage| self.cluster.lineage == Some(*cluster) || self.cluster.history.knows(*cluster);
+        let is_own = |cluster: &Lineage| {
+            self.cluster.lineage == Some(*cluster) || self.cluster.history.is_own_predecessor(*cluster)
+        };
         if predecessors.iter().any(is_own) {
             self.joins.entry(ticket).and_modify(|join| join.successors.push(from));
         }

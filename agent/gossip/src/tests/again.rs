@@ -82,7 +82,7 @@ fn a_new_name_is_known_at_once() {
     world.start_as(id(3), &name(4), address(3));
     world.join(3, 1);
     world.run(30);
-    assert!(matches!(world.told(3)[..], [Output::JoinWaits { .. }]));
+    assert!(matches!(world.reports(3)[..], [Output::JoinWaits { .. }]));
     assert_eq!(world.member(2, &name(4)).map(|member| member.address), Some(address(4)));
 }
 

@@ -25,7 +25,7 @@ fn two_changes_at_the_same_time_leave_all_members_with_one_key() {
         world.with(address(2), |gossip| gossip.rekey(now, 91, KeyOrder::List));
         world.run(5);
         let told = |n: u16, wanted: u64| {
-            let mut all = world.told(n).into_iter();
+            let mut all = world.reports(n).into_iter();
             all.find_map(|output| match output {
                 Output::Keys { ticket, told, .. } if *ticket == wanted => Some(told.clone()),
                 _ => None,

@@ -26,7 +26,7 @@ fn nine_join_and_know_each_other_with_tags() {
         assert_eq!((joined, world.events(n).count()), (8, 8), "each other member joined once, and nothing else");
         assert_eq!(world.gossip(n).counts(), super::GossipCounts::default());
     }
-    assert_eq!(world.told(2), [&Output::Joined { ticket: 1, reached: 1 }]);
+    assert_eq!(world.reports(2), [&Output::Joined { ticket: 1, reached: 1 }]);
 }
 
 /// Median of the time from a kill to the Failed event at each of the others.
@@ -87,7 +87,7 @@ fn a_farewell_is_not_a_failure_even_under_loss() {
         let now = world.now;
         world.with(address(3), |gossip| gossip.leave(now));
         world.run(2);
-        assert_eq!(world.told(3), [&Output::Gone]);
+        assert_eq!(world.reports(3), [&Output::Gone]);
         world.kill(3);
         world.run(60);
         assert_eq!(world.failures(), [], "seed {seed}");
@@ -149,7 +149,7 @@ fn a_clone_is_found_out_before_it_gossips() {
     world.join_at(address(33), address(1));
     world.run(5);
     let clone = Output::Clone { id: id(3), holder: address(3), joiner: address(33) };
-    assert_eq!(world.told_at(address(33))[0], &clone);
+    assert_eq!(world.reports_at(address(33))[0], &clone);
     assert_eq!((world.failures(), sent(&world)), (vec![], address(3)));
     assert!((1..=4).all(|n| world.events(n).count() == 0));
 }
@@ -163,11 +163,11 @@ fn a_name_in_use_is_refused_until_its_holder_is_gone() {
     let reason = JoinRefused::Name { name: "NODE-3".into(), holder: address(3), joiner: address(99) };
     let text = reason.to_string();
     assert!(text.contains("10.0.0.3:8301") && text.contains("10.0.0.99:8301"), "{text}");
-    assert_eq!(world.told_at(address(99)), [&Output::JoinWaits { ticket: 1, to: address(1), reason }]);
+    assert_eq!(world.reports_at(address(99)), [&Output::JoinWaits { ticket: 1, to: address(1), reason }]);
     assert_eq!(world.gossip(1).members().len(), 4);
     world.kill(3);
     world.run(15);
-    assert_eq!(world.told_at(address(99))[1], &Output::Joined { ticket: 1, reached: 1 });
+    assert_eq!(world.reports_at(address(99))[1], &Output::Joined { ticket: 1, reached: 1 });
     let listed = world.gossip(2).members();
     let newcomer = listed.iter().find(|member| member.id == id(99)).expect("listed");
     assert_eq!((listed.len(), newcomer.status), (4, MemberStatus::Alive));
@@ -198,7 +198,7 @@ fn strangers_are_refused_with_a_reason() {
         world.join(3, 1);
         world.run(3);
         let failures = vec![(address(1), JoinError::Refused(reason))];
-        assert_eq!(world.told(3), [&Output::JoinFailed { ticket: 1, failures }]);
+        assert_eq!(world.reports(3), [&Output::JoinFailed { ticket: 1, failures }]);
         assert_eq!((world.gossip(1).members().len(), world.gossip(3).members().len()), (2, 1));
     };
     let text = |text: &str| text.to_owned();

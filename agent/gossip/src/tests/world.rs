@@ -141,12 +141,12 @@ impl World {
 
     pub(super) fn with<R>(&mut self, at: SocketAddr, act: impl FnOnce(&mut Gossip) -> R) -> R {
         let result = act(&mut self.processes.get_mut(&at).expect("a running process").gossip);
-        self.carry(at);
+        self.route_outputs(at);
         result
     }
 
-    /// Handles a process's outputs to where they belong.
-    fn carry(&mut self, at: SocketAddr) {
+    /// Delivers a process's outputs.
+    fn route_outputs(&mut self, at: SocketAddr) {
         let Some(process) = self.processes.get_mut(&at) else { return };
         let number = process.number;
         for output in process.gossip.outputs() {
@@ -200,7 +200,7 @@ impl World {
             Arrival::Packet { to, from, bytes } => {
                 if let Some(process) = self.processes.get_mut(&to) {
                     process.gossip.packet(now, from, &bytes);
-                    self.carry(to);
+                    self.route_outputs(to);
                 }
             }
             Arrival::Request { to, from, process, dial, body } => {
@@ -208,13 +208,13 @@ impl World {
                     Some(process) => Ok(process.gossip.request(now, &body)),
                     None => Err(DialError::Refused),
                 };
-                self.carry(to);
+                self.route_outputs(to);
                 self.deliver(Arrival::Response { to: from, process, dial, result });
             }
             Arrival::Response { to, process, dial, result } => {
                 if let Some(asker) = self.processes.get_mut(&to).filter(|asker| asker.number == process) {
                     asker.gossip.answered(now, dial, result);
-                    self.carry(to);
+                    self.route_outputs(to);
                 }
             }
         }
@@ -258,11 +258,11 @@ impl World {
         })
     }
 
-    pub(super) fn told(&self, n: u16) -> Vec<&Output> {
-        self.told_at(address(n))
+    pub(super) fn reports(&self, n: u16) -> Vec<&Output> {
+        self.reports_at(address(n))
     }
 
-    pub(super) fn told_at(&self, at: SocketAddr) -> Vec<&Output> {
+    pub(super) fn reports_at(&self, at: SocketAddr) -> Vec<&Output> {
         let told = self.processes[&at].told.iter().map(|(_, output)| output);
         told.filter(|output| !matches!(output, Output::Changed | Output::Event(_) | Output::Heard(_))).collect()
     }

@@ -21,8 +21,8 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
     /// The log store keeps the term but forgets the vote, so a restarted server votes a second time. Raft's paper
-    /// (§5.2, figure 2) requires both on stable storage before the response. With Paxos it forgets the promise (*Paxos Made
-    /// Simple*, §2.5).
+    /// (§5.2, figure 2) requires both on stable storage before the response. With Paxos it forgets the promise (*Paxos
+    /// Made Simple*, §2.5).
     VoteNotPersisted,
     /// Batches are reported as stored before they are synced. LazyFS showed such losses in seven systems; etcd
     /// #14370 is a lost acknowledged write.

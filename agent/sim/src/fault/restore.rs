@@ -29,7 +29,8 @@ pub(super) fn restore(sim: &mut Storm) -> bool {
     true
 }
 
-/// A catalog with another CA and no nodes. Of the tokens in `model`, it lacks those that the servers are configured with.
+/// A catalog with another CA and no nodes. Of the tokens in `model`, it lacks those that the servers are configured
+/// with.
 fn of_another_cluster(model: &Store, trust_domain: Uuid) -> Store {
     let configured = Token::CONFIGURED.map(|token| digest(&token.secret()));
     let policies =

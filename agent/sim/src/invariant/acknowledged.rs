@@ -1,5 +1,5 @@
-//! Every acknowledged write was committed, and stays committed whatever crashes later. Whether it also stays *visible* is
-//! checked by [`super::linearizable`], with reads after the recovery phase.
+//! Every acknowledged write was committed, and stays committed whatever crashes later. Whether it also stays *visible*
+//! is checked by [`super::linearizable`], with reads after the recovery phase.
 
 use crate::{Ended, Kind, Storm};
 use lictor_catalog::{Command, KvCommand};

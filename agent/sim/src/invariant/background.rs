@@ -1,5 +1,6 @@
-//! In a production cluster, the background tasks have done their work after the recovery phase: the configured tokens exist, expired
-//! ones are gone, and the catalog has each client agent's dependencies. Only a restore ever replaces the root.
+//! In a production cluster, the background tasks have done their work after the recovery phase: the configured tokens
+//! exist, expired ones are gone, and the catalog has each client agent's dependencies. Only a restore ever replaces the
+//! root.
 
 use crate::Storm;
 use crate::node::unix_ms;

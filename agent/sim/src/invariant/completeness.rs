@@ -1,4 +1,5 @@
-//! An elected server holds everything that was committed in earlier epochs (Raft's paper, figure 3: leader completeness).
+//! An elected server holds everything that was committed in earlier epochs (Raft's paper, figure 3: leader
+//! completeness).
 
 use crate::Storm;
 

@@ -1,5 +1,5 @@
-//! Locks, checked entry by entry against the committed log. A key has one holder, whose session exists. It is locked only
-//! when it is free and its lock-delay has passed. And a session ends only for a reason: never before its TTL has
+//! Locks, checked entry by entry against the committed log. A key has one holder, whose session exists. It is locked
+//! only when it is free and its lock-delay has passed. And a session ends only for a reason: never before its TTL has
 //! passed, even if the leader changed meanwhile (Burrows 2006, §2.4).
 
 use crate::{Agreed, Storm};

@@ -1,5 +1,5 @@
-//! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader. One
-//! that has existed for that long is accepted.
+//! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader.
+//! One that has existed for that long is accepted.
 
 use crate::discovery::ProbeResult;
 use crate::production::TOKEN_TTL;

@@ -1,6 +1,6 @@
 //! A stale read reports its age (`X-Consul-LastContact`), and shows nothing older. There is an allowance for two
-//! reasons: a server may follow a deposed leader until that notices its lost quorum, and it learns what is committed one
-//! heartbeat later than the leader.
+//! reasons: a server may follow a deposed leader until that notices its lost quorum, and it learns what is committed
+//! one heartbeat later than the leader.
 
 use crate::{Ended, Kind, MS, Mode, Op, SECOND, Storm};
 use lictor_api::call::Reply;

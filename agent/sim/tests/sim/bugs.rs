@@ -75,7 +75,7 @@ fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
 }
 
 /// Describes the violations of a run, and how to replay it.
-fn told(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> String {
+fn describe(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> String {
     let violations: Vec<String> = violations.iter().map(|(name, words)| format!("{name}: {words}")).collect();
     let name = bug.name();
     let violations = violations.join("\n  ");
@@ -86,7 +86,7 @@ fn told(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> S
     )
 }
 
-/// The bug and the seed given by the command of [`told`].
+/// The bug and the seed given by the command of [`describe`].
 fn wanted() -> Option<(Bug, u64)> {
     let name = std::env::var("LICTOR_BUG").ok()?;
     let bug = Bug::named(&name).unwrap_or_else(|| panic!("LICTOR_BUG is one of {:?}", Bug::ALL.map(Bug::name)));
@@ -97,20 +97,20 @@ fn caught(bug: Bug) {
     let (situation, seeds, invariant) = case(bug);
     if let Some((wanted, seed)) = wanted() {
         let outcome = if wanted == bug { outcome(situation, seed, Some(bug)) } else { return };
-        assert!(outcome.violations.is_empty(), "{}", told(bug, seed, &outcome));
+        assert!(outcome.violations.is_empty(), "{}", describe(bug, seed, &outcome));
         return;
     }
     let names = |outcome: &Outcome| outcome.violations.iter().any(|(name, _)| *name == invariant);
     let mut first = None;
     for seed in 1..=seeds {
         let healthy = outcome(situation, seed, None);
-        assert!(healthy.violations.is_empty(), "without the bug: {}", told(bug, seed, &healthy));
+        assert!(healthy.violations.is_empty(), "without the bug: {}", describe(bug, seed, &healthy));
         if first.is_none() {
             first = Some((seed, outcome(situation, seed, Some(bug)))).filter(|(_, ill)| names(ill));
         }
     }
     let Some((seed, ill)) = first else { panic!("{invariant} does not see {} within {seeds} seeds", bug.name()) };
-    println!("{}", told(bug, seed, &ill));
+    println!("{}", describe(bug, seed, &ill));
     assert_eq!(outcome(situation, seed, Some(bug)), ill, "two runs of one seed are one run");
 }
 

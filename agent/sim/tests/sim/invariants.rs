@@ -1,5 +1,5 @@
-//! Checks every invariant (`agent/sim/src/invariant/`) in every simulation run of the fixed set. Each simulation run runs once for all of
-//! them.
+//! Checks every invariant (`agent/sim/src/invariant/`) in every simulation run of the fixed set. Each is executed once
+//! for all of them.
 
 use crate::replay::{self, always};
 use lictor_sim::{INVARIANTS, Plan};

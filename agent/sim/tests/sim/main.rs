@@ -1,5 +1,5 @@
-//! Simulated clusters: simulation runs, in which every invariant is checked, and defined situations. A failed test prints the
-//! command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
+//! Simulated clusters: simulation runs, in which every invariant is checked, and defined situations. A failed test
+//! prints the command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 
 mod bugs;
 mod cluster;

@@ -1,6 +1,6 @@
 //! Situations in which certain kinds of bugs would show. They do not depend on any bug: each brings a cluster into a
-//! state in which a rule matters, lets clients work, and ends in a calm, after which all invariants of simulation runs must
-//! hold.
+//! state in which a rule matters, lets clients work, and ends in a recovery phase, after which all invariants of
+//! simulation runs must hold.
 
 use crate::cluster::settled;
 use crate::replay;

@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
 
-/// Seeds of simulation runs that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken over and
-/// given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot that
-/// arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76), which does not
-/// happen in the first twenty.
-/// With Paxos, only seed 47 has a client agent that returns.
+/// Seeds of simulation runs that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken
+/// over and given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot
+/// that arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76),
+/// which does not happen in the first twenty. With Paxos, only seed 47 has a client agent that returns.
 const LEARNT: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
 
-/// Number of simulation runs in a normal run.
+/// Number of simulation runs by default.
 pub(crate) const STORMS: u64 = 20;
 
 /// The engine given by `LICTOR_CONSENSUS`, or Raft.
@@ -72,7 +71,7 @@ fn run(seed: u64) -> Ended {
     catch_unwind(|| ended(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
 }
 
-/// The results of all simulation runs, which run once for all invariants.
+/// The results of all simulation runs, which are executed once for all invariants.
 fn storms() -> &'static [Ended] {
     static RUN: OnceLock<Vec<Ended>> = OnceLock::new();
     RUN.get_or_init(|| {
