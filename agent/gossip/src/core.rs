@@ -1,30 +1,30 @@
-//! [`Gossip`]: its state, its public methods, and what every call ends with. The parts that talk to foca are in `swim`,
-//! to peers over TCP in `exchange`, and joins in `join`.
+//! The state and the public methods of [`Gossip`]. `swim` drives foca, `exchange` talks to peers over TCP, and `join`
+//! handles joins.
 
-use super::check::{Check, Purpose};
+use super::check::{Check, CheckPurpose};
 use super::cluster::OwnCluster;
 use super::config::GossipConfig;
 use super::diagnosis::Symptoms;
-use super::digest::Comparison;
-use super::exchange::Dialing;
+use super::digest::DigestState;
+use super::exchange::PendingDial;
 use super::identity::{Codec, Identity};
-use super::join::Ticket;
+use super::join::PendingJoin;
 use super::keyring::{BadKey, Keyring};
 use super::lineage::{LINEAGE_TAG, Lineage};
 use super::link::Link;
 use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
 use super::output::{MemberEvent, Output, UnknownMember};
-use super::probing::Probing;
-use super::queue::{Key, Queue};
+use super::probing::ProbeTracker;
+use super::queue::{BroadcastQueue, Key};
 use super::rekey::Rekeying;
 use super::seal::{Plaintext, Seal};
 use super::suspicion::Suspicion;
-use super::table::{Life, Table};
+use super::table::{MemberUpdate, Table};
 use super::timers::{Task, Timers};
 use super::user_event::Events;
 use super::vivaldi::Vivaldi;
-use super::wire::{self, Card, Item, Left};
+use super::wire::{self, Item, Left, NodeMeta};
 use foca::{Foca, NoCustomBroadcast};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -37,31 +37,33 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Delay before urgent news is gossiped, instead of in the next round.
-const URGENT: Duration = Duration::from_millis(10);
-/// Reconnects per period of an agent that knows no live member: it has no probes by which to notice the end of a cut.
+/// Delay before an urgent broadcast is gossiped, instead of waiting for the next round.
+const URGENT_DELAY: Duration = Duration::from_millis(10);
+/// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
+/// healed.
 const RECONNECTS_ALONE: u32 = 6;
 /// Size of [`Item::Cluster`] with its length.
-const CLUSTER_ITEM: usize = 11;
-const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
-const FAREWELLS: u32 = 10;
-/// Maximum number of members that are told directly of a leave, before gossip spreads it.
-const FAREWELL_DIRECT: usize = 64;
+const CLUSTER_ITEM_SIZE: usize = 11;
+/// Interval and number of the gossip rounds that announce a leave.
+const LEAVE_ROUND_INTERVAL: Duration = Duration::from_millis(100);
+const LEAVE_ROUNDS: u32 = 10;
+/// Maximum number of members that receive a leave message directly. Gossip carries it to the rest.
+const LEAVE_DIRECT_MAX: usize = 64;
 /// Maximum number of members for which every change of the list is reported at once.
 const SMALL_LIST: usize = 128;
-/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a pass
-/// over all members.
-const LIST_PAUSE: Duration = Duration::from_millis(10);
-const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a
+/// pass over all members.
+const REPORT_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Servers report this many times as often, since they write the changes to the catalog.
 const SERVER_LIST_RATE: u32 = 10;
 
-/// Counts of errors, none of which is worth stopping for.
+/// Counters of errors that gossip tolerates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GossipCounts {
     /// Packets of another cluster, key or version, and packets that are not gossip at all.
     pub packets_refused: u64,
-    /// Packets that opened but could not be read or were refused by the protocol.
+    /// Packets that were decrypted, but could not be decoded or violated the protocol.
     pub packets_malformed: u64,
     /// Requests over TCP that were refused: of another cluster or key, unreadable, or not allowed.
     pub requests_refused: u64,
@@ -78,55 +80,60 @@ pub(super) enum Phase {
     Gone,
 }
 
-pub(super) type Swimmer = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
+pub(super) type FocaInstance = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
 
-/// Membership of one agent in one cluster, as a value: packets, answers and time go in, outputs come out.
+/// The membership protocol of one agent, as a state machine without I/O: packets, responses and time go in, [`Output`]s
+/// come out.
 pub struct Gossip {
     pub(super) config: GossipConfig,
     pub(super) swim_config: foca::Config,
-    pub(super) swim: Swimmer,
+    pub(super) swim: FocaInstance,
     /// This agent's incarnation, as in the last packet that foca wrote.
     pub(super) incarnation: u16,
-    pub(super) card: Card,
+    /// This agent's own name and tags.
+    pub(super) meta: NodeMeta,
     pub(super) table: Table,
-    pub(super) comparison: Comparison,
+    pub(super) digests: DigestState,
     pub(super) cluster: OwnCluster,
     pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
-    /// Members that foca knows.
+    /// The members that foca probes: see `sample`.
     pub(super) probed: Vec<Identity>,
-    /// News about the state of members, which travels in foca's part of a packet.
-    pub(super) news: Queue,
-    pub(super) queue: Queue,
+    /// Pending SWIM updates (alive, suspect, down), piggybacked on foca's messages.
+    pub(super) updates: BroadcastQueue,
+    /// Pending broadcasts of our own items: metadata, leaves, suspect messages and user events.
+    pub(super) broadcasts: BroadcastQueue,
     pub(super) events: Events,
     pub(super) seal: Seal,
     pub(super) timers: Timers,
-    pub(super) probing: Probing,
+    pub(super) probing: ProbeTracker,
     pub(super) symptoms: Symptoms,
     pub(super) vivaldi: Vivaldi,
     pub(super) coordinates: Option<BTreeMap<Uuid, Coordinate>>,
-    pub(super) dials: BTreeMap<u64, Dialing>,
+    pub(super) dials: BTreeMap<u64, PendingDial>,
     pub(super) checks: BTreeMap<u64, Check>,
     pub(super) next_sweep: Instant,
-    /// Verdicts of checks on holders of a name or id: when, and whether the holder is alive.
-    pub(super) verdicts: BTreeMap<Identity, (Instant, bool)>,
-    pub(super) tickets: BTreeMap<u64, Ticket>,
+    /// Recent results of checks on members whose name or ID a joiner claims: when, and whether the member was alive.
+    pub(super) conflict_checks: BTreeMap<Identity, (Instant, bool)>,
+    pub(super) joins: BTreeMap<u64, PendingJoin>,
     pub(super) merges: VecDeque<Merge>,
-    /// Orders about keys, by their tickets.
+    /// Keyring operations in progress, by ticket.
     pub(super) rekeying: BTreeMap<u64, Rekeying>,
-    /// The member that may change the keys next, and how long it may take.
-    pub(super) promised: Option<(Uuid, Instant)>,
+    /// The member whose keyring change this agent has agreed to, and when that reservation expires.
+    pub(super) key_reservation: Option<(Uuid, Instant)>,
     pub(super) phase: Phase,
     pub(super) rng: Rng,
-    /// Numbers dials and checks.
-    pub(super) numbered: u64,
-    pub(super) touched: BTreeSet<Uuid>,
+    /// The last ID that was given to a dial or a check.
+    pub(super) last_id: u64,
+    /// Members whose entries changed during the current call; [`Self::flush`] processes them.
+    pub(super) dirty: BTreeSet<Uuid>,
+    /// Whether the next gossip round should start almost at once.
     pub(super) urgent: bool,
     next_gossip: Option<Instant>,
     /// The list differs from the one that was last reported.
     changed: bool,
-    /// When it may be reported again; `None`: at once.
-    pub(super) list_at: Option<Instant>,
+    /// Earliest time of the next report of the list; `None`: at once.
+    pub(super) next_report: Option<Instant>,
     pub(super) out: Vec<Output>,
     pub(super) counts: GossipCounts,
 }
@@ -151,37 +158,37 @@ impl Gossip {
             swim: Foca::new(me, swim_config.clone(), swim_rng, Codec),
             swim_config,
             incarnation: 0,
-            card: Card { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
+            meta: NodeMeta { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
             table: Table::default(),
-            comparison: Comparison::default(),
+            digests: DigestState::default(),
             cluster: OwnCluster::default(),
             links: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             probed: Vec::new(),
-            news: Queue::default(),
-            queue: Queue::default(),
+            updates: BroadcastQueue::default(),
+            broadcasts: BroadcastQueue::default(),
             events: Events::default(),
             seal,
             timers: Timers::default(),
-            probing: Probing::default(),
+            probing: ProbeTracker::default(),
             symptoms: Symptoms::default(),
             vivaldi: Vivaldi::new(rng.split()),
             coordinates: None,
             dials: BTreeMap::new(),
             checks: BTreeMap::new(),
             next_sweep: now,
-            verdicts: BTreeMap::new(),
-            tickets: BTreeMap::new(),
+            conflict_checks: BTreeMap::new(),
+            joins: BTreeMap::new(),
             merges: VecDeque::new(),
             rekeying: BTreeMap::new(),
-            promised: None,
+            key_reservation: None,
             phase: Phase::Present,
-            numbered: 0,
-            touched: BTreeSet::new(),
+            last_id: 0,
+            dirty: BTreeSet::new(),
             urgent: false,
             next_gossip: None,
             changed: false,
-            list_at: None,
+            next_report: None,
             out: vec![Output::Changed],
             counts: GossipCounts::default(),
             rng,
@@ -195,7 +202,7 @@ impl Gossip {
             let first = gossip.rng.span(period);
             gossip.timers.set(now + first, task);
         }
-        gossip.adopt(now, gossip.card.lineage());
+        gossip.adopt(now, gossip.meta.lineage());
         Ok(gossip)
     }
 
@@ -226,10 +233,10 @@ impl Gossip {
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
         let own = self.coordinate()?;
         let others = self.coordinates.as_ref()?;
-        Some(if id == self.card.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
+        Some(if id == self.meta.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
     }
 
-    /// The current identity of this agent; the counter rises when it was declared dead and came back.
+    /// The current identity of this agent. Its counter rises whenever the agent rejoins after it was declared dead.
     pub fn me(&self) -> Identity {
         *self.swim.identity()
     }
@@ -238,11 +245,11 @@ impl Gossip {
     pub fn members(&self) -> Vec<Member> {
         let mut members: Vec<Member> = self.table.members().cloned().collect();
         members.push(Member {
-            id: self.card.id,
-            name: self.card.name.clone(),
+            id: self.meta.id,
+            name: self.meta.name.clone(),
             address: self.me().address,
             status: if self.phase == Phase::Present { MemberStatus::Alive } else { MemberStatus::Left },
-            tags: Arc::clone(&self.card.tags),
+            tags: Arc::clone(&self.meta.tags),
         });
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         members
@@ -253,7 +260,7 @@ impl Gossip {
     }
 
     pub fn counts(&self) -> GossipCounts {
-        GossipCounts { unhealthy: self.probing.unhealthy(), ..self.counts }
+        GossipCounts { unhealthy: self.probing.local_health(), ..self.counts }
     }
 
     /// This agent's network coordinate; `None` if coordinates are off.
@@ -269,30 +276,31 @@ impl Gossip {
         std::mem::take(&mut self.out)
     }
 
-    /// When [`Self::timer`] wants to be called next.
+    /// When [`Self::timer`] must be called next.
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.deadline()
     }
 
-    /// Does what is due.
+    /// Runs all timers that have expired.
     pub fn timer(&mut self, now: Instant) {
         while let Some(task) = self.timers.due(now) {
-            self.perform(now, task);
+            self.run_task(now, task);
             self.flush(now);
         }
     }
 
-    fn perform(&mut self, now: Instant, task: Task) {
+    fn run_task(&mut self, now: Instant, task: Task) {
         match task {
-            Task::Farewell(said) => self.farewell(now, said),
-            Task::Dial(dial) => self.dial_timed_out(now, dial),
-            Task::List => self.list_at = self.list_at.filter(|at| *at > now),
+            Task::LeaveRound(rounds) => self.gossip_leave(now, rounds),
+            Task::DialTimeout(dial) => self.dial_timed_out(now, dial),
+            Task::ReportList => self.next_report = self.next_report.filter(|at| *at > now),
+            // The remaining tasks stop once this agent has begun to leave.
             _ if self.phase != Phase::Present => {}
-            Task::Swim(timer) => self.swim_timer(now, timer),
+            Task::Foca(timer) => self.swim_timer(now, timer),
             Task::Gossip => {
                 if self.next_gossip.is_some_and(|at| at <= now) {
                     self.next_gossip = None;
-                    self.drive(now, |swim, caught| swim.gossip(caught));
+                    self.drive_foca(now, |swim, effects| swim.gossip(effects));
                 }
             }
             Task::PushPull => {
@@ -300,11 +308,11 @@ impl Gossip {
                     self.push_pull(now);
                 }
                 // As memberlist does: rarer in large clusters, where each costs more.
-                let stretch = (self.table.living().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
+                let stretch = (self.table.live_count().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
                 self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
             }
             Task::Reconnect(step) => {
-                if step == 0 || self.table.living() == 0 {
+                if step == 0 || self.table.live_count() == 0 {
                     self.reconnect(now);
                 }
                 let next = Task::Reconnect((step + 1) % RECONNECTS_ALONE);
@@ -316,38 +324,38 @@ impl Gossip {
                 self.timers.set(now + self.config.reap_period(), Task::Reap);
             }
             Task::Suspicion(id) => self.suspicion_due(now, id),
-            Task::Ended(who, incarnation) => {
-                if self.is_suspect(&who, incarnation) {
-                    self.start_check(now, who, Purpose::Ended(incarnation));
+            Task::ExitCheck(identity, incarnation) => {
+                if self.is_suspect(&identity, incarnation) {
+                    self.start_check(now, identity, CheckPurpose::Exited(incarnation));
                 }
             }
-            Task::Fetch(id) => self.fetch(now, id),
-            Task::Merge => self.merge_on(now),
+            Task::FetchMeta(id) => self.fetch_meta(now, id),
+            Task::Merge => self.continue_merge(now),
             Task::Check(check) => self.check_due(now, check),
-            Task::Join { ticket, to, tries } => self.ask_to_join(now, ticket, to, tries),
+            Task::Join { ticket, to, tries } => self.send_join(now, ticket, to, tries),
         }
     }
 
-    /// Replaces our own tags, everywhere.
+    /// Replaces this agent's tags and broadcasts them.
     pub fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
-        self.retag(tags);
-        if let Some(lineage) = self.card.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
+        self.update_tags(tags);
+        if let Some(lineage) = self.meta.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
             self.set_lineage(now, lineage);
         }
         self.flush(now);
     }
 
-    pub(super) fn retag(&mut self, mut tags: BTreeMap<String, String>) {
+    pub(super) fn update_tags(&mut self, mut tags: BTreeMap<String, String>) {
         if let (None, Some(lineage)) = (Lineage::of_tags(&tags), self.cluster.lineage) {
             tags.insert(LINEAGE_TAG.to_owned(), lineage.to_string());
         }
-        if *self.card.tags == tags {
+        if *self.meta.tags == tags {
             return;
         }
-        self.card.version += 1;
-        self.card.tags = Arc::new(tags);
+        self.meta.version += 1;
+        self.meta.tags = Arc::new(tags);
         self.out.push(Output::Changed);
-        self.publish(&self.card.clone());
+        self.broadcast_meta(&self.meta.clone());
     }
 
     /// Announces that this agent leaves; [`Output::Gone`] reports the end of the announcement.
@@ -356,30 +364,30 @@ impl Gossip {
             return;
         }
         let item = self.announce_leave();
-        self.queue.clear();
-        self.queue.push(Key::Left(self.card.id), u32::MAX, || item);
+        self.broadcasts.clear();
+        self.broadcasts.push(Key::Left(self.meta.id), u32::MAX, || item);
         self.phase = Phase::Leaving;
         self.out.push(Output::Changed);
-        self.timers.set(now, Task::Farewell(0));
+        self.timers.set(now, Task::LeaveRound(0));
     }
 
-    /// Tells some members directly. Returns the item.
+    /// Sends the leave message directly to some members, and returns it encoded.
     pub(super) fn announce_leave(&mut self) -> Vec<u8> {
-        let left = Left { id: self.card.id, counter: self.me().counter, forced: false, prune: false };
+        let left = Left { id: self.meta.id, counter: self.me().counter, forced: false, prune: false };
         let item = wire::write(&Item::Left(left));
-        let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.who.address).collect();
+        let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.identity.address).collect();
         self.rng.shuffle(&mut to);
-        to.truncate(FAREWELL_DIRECT);
+        to.truncate(LEAVE_DIRECT_MAX);
         for to in to {
             self.send_item(to, &item);
         }
         item
     }
 
-    fn farewell(&mut self, now: Instant, said: u32) {
-        if said < FAREWELLS && self.table.living() > 0 {
-            self.drive(now, |swim, caught| swim.gossip(caught));
-            self.timers.set(now + FAREWELL_PERIOD, Task::Farewell(said + 1));
+    fn gossip_leave(&mut self, now: Instant, rounds: u32) {
+        if rounds < LEAVE_ROUNDS && self.table.live_count() > 0 {
+            self.drive_foca(now, |swim, effects| swim.gossip(effects));
+            self.timers.set(now + LEAVE_ROUND_INTERVAL, Task::LeaveRound(rounds + 1));
         } else if self.phase == Phase::Leaving {
             self.phase = Phase::Gone;
             self.dials.clear();
@@ -393,22 +401,22 @@ impl Gossip {
     /// # Errors
     /// [`UnknownMember`] when no member has this name.
     pub fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> Result<(), UnknownMember> {
-        let found: Vec<Identity> = self.table.named(name).map(|entry| entry.who).collect();
-        if !self.unlink(name) && found.is_empty() && folded(name) != folded(&self.card.name) {
+        let found: Vec<Identity> = self.table.named(name).map(|entry| entry.identity).collect();
+        if !self.unlink(name) && found.is_empty() && folded(name) != folded(&self.meta.name) {
             return Err(UnknownMember(name.to_owned()));
         }
-        for who in found {
-            self.take_left(now, Left { id: who.id, counter: who.counter, forced: true, prune });
+        for identity in found {
+            self.handle_leave(now, Left { id: identity.id, counter: identity.counter, forced: true, prune });
         }
         self.flush(now);
         Ok(())
     }
 
-    /// A member left, or is to be treated as if it had. Passed on if it is news.
-    pub(super) fn take_left(&mut self, now: Instant, left: Left) {
+    /// Handles a voluntary or forced leave, and rebroadcasts it if it is new.
+    pub(super) fn handle_leave(&mut self, now: Instant, left: Left) {
         let Some(entry) = self.table.entries.get_mut(&left.id) else { return };
         let known = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
-        if known || entry.who.counter > left.counter || (left.forced && entry.is_live()) {
+        if known || entry.identity.counter > left.counter || (left.forced && entry.is_live()) {
             return;
         }
         entry.left = entry.left.max(Some(left.counter));
@@ -416,40 +424,43 @@ impl Gossip {
         if entry.is_live() {
             // The intent to leave is a message of its own: a bare Down would look like a failure to a member that
             // receives it first.
-            let down = Life::down(entry.who);
-            self.hear(now, down, false);
+            let down = MemberUpdate::down(entry.identity);
+            self.apply_update(now, down, false);
         }
-        self.touched.insert(left.id);
-        let times = self.transmissions() * 2;
-        self.queue.push(Key::Left(left.id), times, || wire::write(&Item::Left(left)));
+        self.dirty.insert(left.id);
+        let transmits = self.retransmit_limit() * 2;
+        self.broadcasts.push(Key::Left(left.id), transmits, || wire::write(&Item::Left(left)));
         self.urgent = true;
     }
 
-    /// Queues a card for gossip. One that is too large for a packet travels by push/pull only.
-    pub(super) fn publish(&mut self, card: &Card) {
-        let bytes = wire::write(&Item::Card(card.clone()));
-        let room = self.packet_room().saturating_sub(2 + CLUSTER_ITEM + self.swim_config.max_packet_size.get());
-        if bytes.len() + 2 <= room {
-            let times = self.transmissions();
-            self.queue.push(Key::Card(card.id), times, || bytes);
+    /// Queues a member's metadata for broadcast. If it is too large for a packet, only push/pull spreads it.
+    pub(super) fn broadcast_meta(&mut self, meta: &NodeMeta) {
+        let bytes = wire::write(&Item::NodeMeta(meta.clone()));
+        let size_max =
+            self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.swim_config.max_packet_size.get());
+        if bytes.len() + 2 <= size_max {
+            let transmits = self.retransmit_limit();
+            self.broadcasts.push(Key::NodeMeta(meta.id), transmits, || bytes);
             self.urgent = true;
         }
     }
 
-    pub(super) fn packet_room(&self) -> usize {
+    pub(super) fn payload_size_max(&self) -> usize {
         self.config.packet_size_max.saturating_sub(self.seal.overhead())
     }
 
-    /// How often each item is sent: memberlist's 4 x ceil(log10(n + 1)).
-    pub(super) fn transmissions(&self) -> u32 {
-        4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
+    /// How often each broadcast is transmitted: memberlist's 4 x ceil(log10(n + 1)).
+    pub(super) fn retransmit_limit(&self) -> u32 {
+        4 * ((self.table.live_count() + 2) as f64).log10().ceil() as u32
     }
 
-    pub(super) fn forget(&mut self, now: Instant, members: Vec<Uuid>) {
+    pub(super) fn remove_members(&mut self, now: Instant, members: Vec<Uuid>) {
         for id in members {
-            self.comparison.note_change(now);
+            self.digests.note_change(now);
             self.vivaldi.forget(id);
-            self.coordinates.as_mut().and_then(|coordinates| coordinates.remove(&id));
+            if let Some(coordinates) = &mut self.coordinates {
+                coordinates.remove(&id);
+            }
             if let Some(member) = self.table.remove(id) {
                 self.changed = true;
                 self.out.push(Output::Event(MemberEvent::Reaped(member)));
@@ -458,26 +469,27 @@ impl Gossip {
     }
 
     fn reap(&mut self, now: Instant) {
-        self.forget(now, self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
-        let verdict_max = Duration::from_secs(10);
-        self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
+        self.remove_members(now, self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
+        let max_age = Duration::from_secs(10);
+        self.conflict_checks.retain(|_, (at, _)| now.since(*at) < max_age);
     }
 
-    /// Ends every call: processes the members that it touched and schedules gossip if anything waits.
+    /// Runs at the end of every call: processes the changed members, and schedules a gossip round if broadcasts are
+    /// pending.
     pub(super) fn flush(&mut self, now: Instant) {
-        while let Some(id) = self.touched.pop_first() {
-            self.comparison.note_change(now);
-            if id != self.card.id {
-                self.settle(now, id);
+        while let Some(id) = self.dirty.pop_first() {
+            self.digests.note_change(now);
+            if id != self.meta.id {
+                self.refresh_member(now, id);
             }
         }
-        self.tell_list(now);
+        self.report_list(now);
         if self.phase != Phase::Present {
             return;
         }
-        let waits = !self.news.is_empty() || !self.queue.is_empty();
-        if waits && self.table.living() > 0 {
-            let at = now + if self.urgent { URGENT } else { self.config.gossip_period };
+        let has_pending = !self.updates.is_empty() || !self.broadcasts.is_empty();
+        if has_pending && self.table.live_count() > 0 {
+            let at = now + if self.urgent { URGENT_DELAY } else { self.config.gossip_period };
             if self.next_gossip.is_none_or(|next| next > at) {
                 self.next_gossip = Some(at);
                 self.timers.set(at, Task::Gossip);
@@ -487,80 +499,82 @@ impl Gossip {
     }
 
     /// Reports to the host that the list has changed. In a large cluster, several changes share one report.
-    fn tell_list(&mut self, now: Instant) {
-        if !self.changed || self.list_at.is_some_and(|at| at > now) {
+    fn report_list(&mut self, now: Instant) {
+        if !self.changed || self.next_report.is_some_and(|at| at > now) {
             return;
         }
         self.changed = false;
         self.out.push(Output::Changed);
-        self.list_at = None;
-        let large = u32::try_from(self.table.living().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
-        if large > 0 {
-            let rate = if is_server(&self.card.tags) { SERVER_LIST_RATE } else { 1 };
-            let at = now + LIST_PAUSE.saturating_mul(large).min(LIST_PAUSE_MAX) / rate;
-            self.list_at = Some(at);
-            self.timers.set(at, Task::List);
+        self.next_report = None;
+        let excess = u32::try_from(self.table.live_count().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
+        if excess > 0 {
+            let rate = if is_server(&self.meta.tags) { SERVER_LIST_RATE } else { 1 };
+            let at = now + REPORT_DELAY_PER_MEMBER.saturating_mul(excess).min(REPORT_DELAY_MAX) / rate;
+            self.next_report = Some(at);
+            self.timers.set(at, Task::ReportList);
         }
     }
 
     /// Updates the list with what is known of a member, and reports the change to the host.
-    fn settle(&mut self, now: Instant, id: Uuid) {
+    fn refresh_member(&mut self, now: Instant, id: Uuid) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         if entry.is_live() {
             entry.pruned = false;
-            if !self.table.cards.contains_key(&id) {
-                let pause = Duration::from_millis(500);
-                let at = now + pause + self.rng.span(pause);
-                self.timers.set(at, Task::Fetch(id));
+            if !self.table.metas.contains_key(&id) {
+                let delay = Duration::from_millis(500);
+                let at = now + delay + self.rng.span(delay);
+                self.timers.set(at, Task::FetchMeta(id));
             }
         }
-        let Some(event) = self.table.shift(id) else { return };
+        let Some(event) = self.table.refresh(id) else { return };
         if self.cluster.lineage.is_none() {
-            let live = self.table.shown(id).filter(|member| member.is_live());
+            let live = self.table.reported(id).filter(|member| member.is_live());
             self.adopt(now, live.and_then(|member| Lineage::of_tags(&member.tags)));
         }
         self.changed = true;
-        if self.table.shown(id).is_some_and(Member::is_server) {
+        if self.table.reported(id).is_some_and(Member::is_server) {
             // Requests are routed by the list, so this change does not wait for others.
-            self.list_at = None;
+            self.next_report = None;
         }
         if !matches!(event, None | Some(MemberEvent::Updated(_))) {
             self.urgent = true;
         }
         self.out.extend(event.map(Output::Event));
-        self.compare_names(now, id);
+        self.resolve_name_conflicts(now, id);
     }
 
-    /// A name belongs to one member. If one holder is alive, those that failed or left are removed from the list, and
-    /// so is an earlier start at the same address, where two agents cannot listen: its data directory was emptied. Two
-    /// live holders at different addresses are reported.
-    fn compare_names(&mut self, now: Instant, id: Uuid) {
-        let Some(name) = self.table.shown(id).map(|member| member.name.clone()) else { return };
+    /// Enforces that a name belongs to one member.
+    ///
+    /// A live holder displaces those that failed or left. Two live holders at one address are a restart with an emptied
+    /// data directory, so the earlier one is removed. Two live holders at different addresses are reported as a
+    /// conflict.
+    fn resolve_name_conflicts(&mut self, now: Instant, id: Uuid) {
+        let Some(name) = self.table.reported(id).map(|member| member.name.clone()) else { return };
         let mut holders: Vec<(Identity, bool)> =
-            self.table.named(&name).map(|entry| (entry.who, entry.is_live())).collect();
-        if folded(&name) == folded(&self.card.name) {
+            self.table.named(&name).map(|entry| (entry.identity, entry.is_live())).collect();
+        if folded(&name) == folded(&self.meta.name) {
             holders.push((self.me(), self.is_present()));
         }
-        let Some(&(this, lives)) = holders.iter().find(|(who, _)| who.id == id) else { return };
-        for (other, other_lives) in holders.into_iter().filter(|(who, _)| who.id != id) {
+        let Some(&(this, is_live)) = holders.iter().find(|(identity, _)| identity.id == id) else { return };
+        for (other, other_is_live) in holders.into_iter().filter(|(identity, _)| identity.id != id) {
             let earlier = if (this.counter, this.id) < (other.counter, other.id) { this } else { other };
-            match (lives, other_lives) {
-                (true, true) if this.address == other.address && earlier.id != self.card.id => {
+            match (is_live, other_is_live) {
+                (true, true) if this.address == other.address && earlier.id != self.meta.id => {
                     let left = Left { id: earlier.id, counter: earlier.counter, forced: false, prune: true };
-                    self.take_left(now, left);
+                    self.handle_leave(now, left);
                 }
                 (true, true) => self.report_conflict(id, name.clone(), other.id, other.address, this.address),
-                (true, false) => self.take_off(other.id),
-                (false, true) => self.take_off(id),
+                (true, false) => self.prune(other.id),
+                (false, true) => self.prune(id),
                 (false, false) => {}
             }
         }
     }
 
-    fn take_off(&mut self, id: Uuid) {
+    fn prune(&mut self, id: Uuid) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         entry.pruned = true;
-        let event = self.table.shift(id).flatten();
+        let event = self.table.refresh(id).flatten();
         self.out.extend(event.map(Output::Event));
     }
 

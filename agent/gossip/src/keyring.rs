@@ -1,4 +1,4 @@
-//! The keys of gossip. The first one seals, and all of them open, so that a cluster can change its key while it talks.
+//! The gossip keys. The primary key encrypts and all keys decrypt, so that a running cluster can rotate its key.
 
 use aes_gcm::aead::{Aead as _, KeyInit as _, Payload};
 use aes_gcm::aes::Aes192;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const NONCE: usize = 12;
 pub(super) const TAG: usize = 16;
-/// Maximum number of keys. Each packet of a stranger is tried with all of them.
+/// Maximum number of keys. A packet that cannot be decrypted is tried with all of them.
 const KEYS_MAX: usize = 16;
 
-/// A key, which no log shows.
+/// A gossip key. Its `Debug` output hides the bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key(Vec<u8>);
 
@@ -43,13 +43,13 @@ impl std::fmt::Debug for Key {
 #[error("has {0} bytes; a key has 16, 24 or 32: `lictor keygen` makes one")]
 pub struct BadKey(pub usize);
 
-/// What members are to do with their keys.
+/// An operation on the keyring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyOrder {
     List,
-    /// To open with this key, too.
+    /// Accept this key for decryption.
     Install(Key),
-    /// To seal with this key.
+    /// Make this key the primary key.
     Use(Key),
     Remove(Key),
 }
@@ -58,11 +58,11 @@ impl KeyOrder {
     /// Whether a member with these keys could carry it out.
     #[doc(hidden)]
     pub fn check(&self, keys: &[Key]) -> Result<(), KeyRefused> {
-        Keyring::new(keys).or(Err(KeyRefused::Length))?.obey(self, true)
+        Keyring::new(keys).or(Err(KeyRefused::Length))?.apply(self, true)
     }
 }
 
-/// Why a member does not do it. Clients look for some of these words.
+/// Why a member refuses a keyring operation. Clients match on some of these messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum KeyRefused {
     #[error("Keyring is empty (encryption not enabled)")]
@@ -93,7 +93,8 @@ enum Cipher {
 
 impl Cipher {
     fn new(key: &Key) -> Result<Self, BadKey> {
-        let (key, bad) = (key.reveal(), BadKey(key.reveal().len()));
+        let key = key.reveal();
+        let bad = BadKey(key.len());
         Ok(match key.len() {
             16 => Self::Aes128(Box::new(Aes128Gcm::new_from_slice(key).or(Err(bad))?)),
             24 => Self::Aes192(Box::new(AesGcm::new_from_slice(key).or(Err(bad))?)),
@@ -115,7 +116,7 @@ impl Keyring {
         self.0.is_empty()
     }
 
-    /// The one that seals first.
+    /// All keys, the primary key first.
     pub(super) fn keys(&self) -> Vec<Key> {
         self.0.iter().map(|(key, _)| key.clone()).collect()
     }
@@ -146,35 +147,35 @@ impl Keyring {
         })
     }
 
-    /// Carries out an order, or with `trial` only says whether it could.
-    pub(super) fn obey(&mut self, order: &KeyOrder, trial: bool) -> Result<(), KeyRefused> {
-        let place = |key: &Key| self.0.iter().position(|(known, _)| known == key);
+    /// Applies an operation. With `dry_run`, only checks that it could.
+    pub(super) fn apply(&mut self, order: &KeyOrder, dry_run: bool) -> Result<(), KeyRefused> {
+        let position = |key: &Key| self.0.iter().position(|(known, _)| known == key);
         match order {
             KeyOrder::List if self.is_empty() => Err(KeyRefused::Empty),
             KeyOrder::List => Ok(()),
             _ if self.is_empty() => Err(KeyRefused::Off),
-            KeyOrder::Install(key) => match place(key) {
+            KeyOrder::Install(key) => match position(key) {
                 Some(_) => Ok(()),
                 None if self.0.len() >= KEYS_MAX => Err(KeyRefused::Full),
                 None => {
                     let cipher = Cipher::new(key).or(Err(KeyRefused::Length))?;
-                    if !trial {
+                    if !dry_run {
                         self.0.push((key.clone(), cipher));
                     }
                     Ok(())
                 }
             },
             KeyOrder::Use(key) => {
-                let place = place(key).ok_or(KeyRefused::Unknown)?;
-                if !trial {
-                    self.0[..=place].rotate_right(1);
+                let position = position(key).ok_or(KeyRefused::Unknown)?;
+                if !dry_run {
+                    self.0[..=position].rotate_right(1);
                 }
                 Ok(())
             }
-            KeyOrder::Remove(key) => match place(key) {
+            KeyOrder::Remove(key) => match position(key) {
                 Some(0) => Err(KeyRefused::Primary),
-                Some(place) if !trial => {
-                    self.0.remove(place);
+                Some(position) if !dry_run => {
+                    self.0.remove(position);
                     Ok(())
                 }
                 _ => Ok(()),
@@ -196,9 +197,9 @@ mod tests {
         let mut ring = Keyring::new(&[key(1)]).expect("a good key");
         let mut check = |order: KeyOrder, expected: Result<(), KeyRefused>, left: &[u8]| {
             let before = ring.keys();
-            assert_eq!(ring.obey(&order, true), expected, "{order:?}");
+            assert_eq!(ring.apply(&order, true), expected, "{order:?}");
             assert_eq!(ring.keys(), before, "a trial changes nothing");
-            assert_eq!(ring.obey(&order, false), expected, "{order:?}");
+            assert_eq!(ring.apply(&order, false), expected, "{order:?}");
             assert_eq!(ring.keys(), left.iter().map(|byte| key(*byte)).collect::<Vec<_>>(), "{order:?}");
         };
         check(KeyOrder::Use(key(2)), Err(KeyRefused::Unknown), &[1]);
@@ -211,8 +212,8 @@ mod tests {
         check(KeyOrder::Remove(key(1)), Ok(()), &[3, 2]);
         check(KeyOrder::Install(Key::from(vec![0; 17])), Err(KeyRefused::Length), &[3, 2]);
         let mut none = Keyring::new(&[]).expect("no keys");
-        assert_eq!(none.obey(&KeyOrder::Install(key(1)), false), Err(KeyRefused::Off));
-        assert_eq!(none.obey(&KeyOrder::List, false), Err(KeyRefused::Empty));
+        assert_eq!(none.apply(&KeyOrder::Install(key(1)), false), Err(KeyRefused::Off));
+        assert_eq!(none.apply(&KeyOrder::List, false), Err(KeyRefused::Empty));
         assert_eq!(format!("{:?}", key(1)), "Key(hidden)");
     }
 }

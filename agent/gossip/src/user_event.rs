@@ -2,9 +2,9 @@
 //! Lamport clock (Lamport 1978), and the window in which repeated events are recognised. Whether an event is meant for
 //! an agent is decided there, in `lictor_local::Heard`.
 //!
-//! An event is sent in packets like other news, and in every push/pull while it is in the window. So it also reaches
-//! agents that lost every packet or were cut off, as in Serf. An agent that has just joined takes over the clock and
-//! ignores earlier events.
+//! An event is broadcast in packets, and sent in every push/pull while it is in the window. So it also reaches agents
+//! that lost every packet or were partitioned, as in Serf. An agent that has just joined adopts the clock and ignores
+//! earlier events.
 
 use super::core::Gossip;
 use super::output::Output;
@@ -98,7 +98,7 @@ impl Announcement {
 }
 
 impl UserEvent {
-    /// Consul's index of a list that ends with this event: the halves of its id, one against the other.
+    /// Consul's index of a list that ends with this event: the XOR of the two halves of its ID.
     pub fn index(&self) -> u64 {
         let (upper, lower) = self.id.as_u64_pair();
         upper ^ lower
@@ -189,13 +189,13 @@ impl Gossip {
         if !self.events.may_fire(now) {
             return Err(NotFired::TooMany);
         }
-        self.take_event(event.clone());
+        self.handle_event(event.clone());
         self.flush(now);
         Ok(Arc::new(event))
     }
 
-    /// An event was fired or received. If it is new, it is reported to the host and passed on.
-    pub(super) fn take_event(&mut self, event: UserEvent) {
+    /// An event was fired or received. If it is new, it is reported to the host and rebroadcast.
+    pub(super) fn handle_event(&mut self, event: UserEvent) {
         let item = wire::write(&Item::Event(event.clone()));
         if item.len() > EVENT_MAX {
             self.counts.packets_malformed += 1;
@@ -204,22 +204,21 @@ impl Gossip {
         let id = event.id;
         if let Some(event) = self.events.learn(event) {
             // Sent as often as a leave: a lost event would only come with the next push/pull, half a minute later.
-            let times = self.transmissions() * 2;
-            self.queue.push(Key::Event(id), times, || item);
+            let transmits = self.retransmit_limit() * 2;
+            self.broadcasts.push(Key::Event(id), transmits, || item);
             self.urgent = true;
             self.out.push(Output::Heard(event));
         }
     }
 
-    /// Takes the events of a push/pull. An agent that has known no other member yet, live or dead, ignores the earlier
-    /// ones.
-    pub(super) fn take_events(&mut self, clock: u64, events: Vec<UserEvent>) {
+    /// Merges the events of a push/pull. An agent that has never known another member ignores the earlier ones.
+    pub(super) fn merge_events(&mut self, clock: u64, events: Vec<UserEvent>) {
         if self.table.entries.is_empty() {
             self.events.witness(clock);
             self.events.since = self.events.since.max(clock);
         }
         for event in events {
-            self.take_event(event);
+            self.handle_event(event);
         }
         self.events.witness(clock);
     }

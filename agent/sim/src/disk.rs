@@ -31,7 +31,8 @@ struct Image {
     database: File,
     segments: BTreeMap<u64, File>,
     watermark: Vec<u8>,
-    /// What each number stood for when the directory was last synced, if that has changed since.
+    /// For each segment that was created or removed since the last sync of the directory, the file that a crash may
+    /// bring back.
     unsynced_names: BTreeMap<u64, Option<File>>,
     /// Rises with each crash; processes that mounted the disk before get only errors.
     life: u64,
@@ -150,7 +151,9 @@ impl ByteDisk {
                 image.segments.extend(former.map(|file| (number, file)));
             }
         }
-        image.files().for_each(|file| file.crash(rng));
+        for file in image.files() {
+            file.crash(rng);
+        }
     }
 
     /// Damages the medium while it is not written: one bit of a random sector flips, or the whole sector becomes zeros.
@@ -210,7 +213,7 @@ impl Mounted {
     }
 }
 
-fn place(offset: u64) -> io::Result<usize> {
+fn to_usize(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(io::Error::other)
 }
 
@@ -221,7 +224,7 @@ impl StorageBackend for Mounted {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut image = self.disk.image();
-        let start = place(offset)?;
+        let start = to_usize(offset)?;
         let found = image.file(self.segment)?.bytes().get(start..start + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -229,7 +232,7 @@ impl StorageBackend for Mounted {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut image = self.image()?;
-        let length = place(len)?;
+        let length = to_usize(len)?;
         let space = image.space;
         let file = image.file(self.segment)?;
         if space != Space::Free && length > file.bytes().len() {
@@ -254,7 +257,7 @@ impl StorageBackend for Mounted {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut image = self.image()?;
-        let start = place(offset)?;
+        let start = to_usize(offset)?;
         let space = image.space;
         let file = image.file(self.segment)?;
         let fitting = match space {

@@ -1,15 +1,16 @@
 //! The simulator: a whole cluster as one value, in one thread, determined by one seed.
 //!
-//! Every node runs the real agent, hub, log store, handlers and background tasks. Simulated is only what lies outside of
-//! them: the network, the disk's bytes, the clocks, randomness, cryptography, and the checked endpoints. Calls take the same path as in the
-//! program, through [`lictor_api::forward`], polled by hand. The rest of the environment of the agent (`runtime/`) is
-//! replicated here, with the same order of events.
+//! Every node runs the real agent, hub, log store, handlers and background tasks. Only their environment is simulated:
+//! the network, the disk's bytes, the clocks, randomness, cryptography, and the endpoints of health checks. Requests
+//! take the same path as in production, through [`lictor_api::forward`], in futures that the simulator polls itself.
+//! The rest of `runtime` is reimplemented here, with the same order of events.
 //!
 //! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed
 //! therefore have the same trace, and the tests check that.
 //!
-//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
-//! [`broken`] then names the invariants that it violated. [`large`] measures the servers' work in clusters of many agents.
+//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] is a simulation run that injects the faults
+//! of a seed, and [`broken`] then lists the invariants that it violated. [`large`] measures the servers' work in
+//! clusters of many agents.
 
 #[cfg(test)]
 mod ageing_tests;
@@ -17,7 +18,6 @@ mod background;
 #[cfg(test)]
 mod bridge_tests;
 mod bug;
-mod call;
 mod client;
 mod clock;
 mod discovery;
@@ -30,6 +30,7 @@ mod federation;
 mod health_tests;
 mod history;
 mod host;
+mod hub;
 mod invariant;
 pub mod large;
 pub mod linear;
@@ -43,7 +44,7 @@ mod production;
 #[cfg(test)]
 mod read_tests;
 mod rpc;
-mod storm;
+mod simulation;
 mod stream;
 mod task;
 mod tls;
@@ -64,5 +65,5 @@ pub use invariant::{INVARIANTS, Invariant, broken};
 pub use logs::{Agreed, Election, Logs, Position};
 pub use net::{Endpoint, Net};
 pub use node::{Node, Process};
-pub use storm::{Death, Plan, Storm};
+pub use simulation::{Death, Plan, Storm};
 pub use world::{MS, SECOND, Setup, World};

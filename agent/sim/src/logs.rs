@@ -1,4 +1,4 @@
-//! The content of every server's log, taken from its writes to disk, and the agreed entries: the data that the log's
+//! The content of every server's log, taken from its writes to disk, and the committed entries: the data that the log's
 //! invariants check.
 //!
 //! This only observes effects. The *chain* of a log at an index is a hash of all records up to there, so two logs are
@@ -24,19 +24,19 @@ pub struct Position {
     pub chain: u64,
 }
 
-/// An elected server, with the newest agreed position and the content of its log there.
+/// An elected server, with the newest committed position and the content of its log there.
 #[derive(Clone, Copy, Debug)]
 pub struct Election {
     pub node: usize,
     pub epoch: u64,
-    /// The newest position that was agreed in an earlier epoch.
+    /// The newest position that was committed in an earlier epoch.
     pub agreed: Option<Position>,
-    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was agreed before
-    /// it was compacted.
+    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was committed
+    /// before it was compacted.
     pub held: Option<Position>,
 }
 
-/// An agreed command.
+/// A committed command.
 #[derive(Clone, Debug)]
 pub struct Agreed {
     pub index: u64,
@@ -66,7 +66,7 @@ impl Log {
 /// The observed logs of all servers.
 #[derive(Default)]
 pub struct Logs {
-    of: BTreeMap<usize, Log>,
+    by_node: BTreeMap<usize, Log>,
     /// Every position that any server ever appended.
     pub appended: Vec<(usize, Position)>,
     /// Every position that any server ever applied.
@@ -84,7 +84,7 @@ impl Logs {
     /// A server starts with the content of its disk.
     pub(super) fn recovered(&mut self, node: usize, snapshot: Option<u64>, records: &[(u64, Bytes)]) {
         let base = snapshot.map_or(Some(ORIGIN), |index| self.base(index));
-        self.of.insert(node, Log { base, records: BTreeMap::new() });
+        self.by_node.insert(node, Log { base, records: BTreeMap::new() });
         self.append(node, records);
     }
 
@@ -99,14 +99,16 @@ impl Logs {
     pub(super) fn write(&mut self, node: usize, write: &Write) {
         match write {
             Write::Append(records) => self.append(node, records),
-            Write::Truncate(from) => drop(self.of.entry(node).or_default().records.split_off(from)),
+            Write::Truncate(from) => {
+                self.by_node.entry(node).or_default().records.split_off(from);
+            }
             Write::Install(snapshot) => {
                 let base = self.base(snapshot.index.0);
-                self.of.insert(node, Log { base, records: BTreeMap::new() });
+                self.by_node.insert(node, Log { base, records: BTreeMap::new() });
             }
             Write::Compact(snapshot) => {
                 let agreed = self.agreed.get(&snapshot.index.0).copied();
-                let log = self.of.entry(node).or_default();
+                let log = self.by_node.entry(node).or_default();
                 log.base = log.position(snapshot.index.0).or(agreed);
                 // The compacted records are removed only after they were seen as applied: they are applied before the
                 // view is published.
@@ -122,7 +124,7 @@ impl Logs {
 
     fn append(&mut self, node: usize, records: &[(u64, Bytes)]) {
         let Some((first, _)) = records.first() else { return };
-        let log = self.of.entry(node).or_default();
+        let log = self.by_node.entry(node).or_default();
         log.records.split_off(first);
         for (index, record) in records {
             let Some(before) = index.checked_sub(1).and_then(|before| log.position(before)) else { return };
@@ -136,8 +138,8 @@ impl Logs {
     }
 
     /// A server's view shows that it has applied everything up to `applied`.
-    fn showed(&mut self, node: usize, from: u64, applied: u64, now: u64) {
-        let Some(log) = self.of.get_mut(&node).filter(|_| from < applied) else { return };
+    fn applied_up_to(&mut self, node: usize, from: u64, applied: u64, now: u64) {
+        let Some(log) = self.by_node.get_mut(&node).filter(|_| from < applied) else { return };
         for (position, record) in log.records.range(from + 1..=applied).map(|(_, held)| held) {
             self.applied.push((node, *position));
             if self.agreed.contains_key(&position.index) {
@@ -158,7 +160,7 @@ impl Logs {
             return false;
         }
         let agreed = self.agreed.values().rev().find(|position| position.term < epoch).copied();
-        let log = self.of.get(&node);
+        let log = self.by_node.get(&node);
         let below = |position: &Position| log.and_then(|log| log.base).is_some_and(|base| base.index >= position.index);
         let held =
             agreed.and_then(|position| if below(&position) { Some(position) } else { log?.position(position.index) });
@@ -168,19 +170,19 @@ impl Logs {
 }
 
 impl World {
-    pub(super) fn look_at_log(&mut self, node: usize, old: &View, new: &View) {
+    pub(super) fn record_applied(&mut self, node: usize, old: &View, new: &View) {
         let now = self.now;
-        self.logs.showed(node, old.applied.0, new.applied.0, now);
+        self.logs.applied_up_to(node, old.applied.0, new.applied.0, now);
     }
 
-    pub(super) fn look_for_a_leader(&mut self, node: usize) {
+    pub(super) fn record_election(&mut self, node: usize) {
         let role = self.nodes[node].process.as_ref().and_then(|process| process.agent.role());
         let Some(status) = role.and_then(Role::replica).map(Replica::status).filter(|status| status.leading) else {
             return;
         };
         let epoch = status.epoch;
         if self.logs.elected(node, epoch) {
-            self.see(node, super::history::Sight::Elected { epoch });
+            self.observe(node, super::history::Sight::Elected { epoch });
         }
     }
 }

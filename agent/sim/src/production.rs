@@ -1,5 +1,5 @@
-//! A production cluster as `lictor secure init` makes it: default deny, certificates from the servers, and a narrow token
-//! for each node and service.
+//! A production cluster as `lictor secure init` makes it: default deny, certificates from the servers, and a narrow
+//! token for each node and service.
 
 use super::discovery::SERVICES;
 use super::world::{SECOND, Setup, World};
@@ -108,7 +108,9 @@ impl World {
 
     pub(super) fn start_production(&mut self) {
         self.production = true;
-        (0..self.nodes.len()).for_each(|node| self.start(node));
+        for node in 0..self.nodes.len() {
+            self.start(node);
+        }
         self.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
         for (name, _) in SERVICES {
             self.create(

@@ -2,7 +2,7 @@
 
 use super::world::{World, address};
 use crate::seal::{Kind, Seal};
-use crate::wire::{self, Ask, Numbered};
+use crate::wire::{self, Numbered, Request};
 use crate::{Key, KeyOrder, Output, Plaintext};
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ fn two_changes_at_the_same_time_leave_all_members_with_one_key() {
         world.with(address(2), |gossip| gossip.rekey(now, 91, KeyOrder::List));
         world.run(5);
         let told = |n: u16, wanted: u64| {
-            let mut all = world.told(n).into_iter();
+            let mut all = world.reports(n).into_iter();
             all.find_map(|output| match output {
                 Output::Keys { ticket, told, .. } if *ticket == wanted => Some(told.clone()),
                 _ => None,
@@ -52,13 +52,13 @@ fn keys_never_travel_in_plain_text() {
         let id = gossip.me().id;
         let request = wire::write(&Numbered {
             number: 1,
-            content: Ask::Keys { target: id, by: id, order: KeyOrder::List, trial: false },
+            content: Request::Keys { target: id, by: id, order: KeyOrder::List, dry_run: false },
         });
         for keys in [vec![], vec![key(7)]] {
             let mut peer = Seal::new(&keys, "dc1", "", [1; 12]).expect("valid keys");
-            let response = gossip.request(now, &peer.close(Kind::Request, &request));
+            let response = gossip.request(now, &peer.wrap(Kind::Request, &request));
             assert!(!has_key(&response));
-            assert_eq!(has_key(&peer.open(Kind::Answer, &response).expect("readable")), !keys.is_empty());
+            assert_eq!(has_key(&peer.open(Kind::Response, &response).expect("readable")), !keys.is_empty());
         }
     });
 }

@@ -1,5 +1,5 @@
-//! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. Those of a
-//! client agent's process never go back in time.
+//! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
+//! of one client agent process never go back in time.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Instances};
@@ -14,8 +14,8 @@ const ALLOWANCE: u64 = 2 * SECOND;
 const CONVERGED_AFTER: u64 = 8 * SECOND;
 const CURRENT: u64 = SECOND / 2;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let discovery = &storm.world.discovery;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let discovery = &sim.world.discovery;
     for (name, _) in SERVICES {
         let timeline = discovery.timeline(|store| dns::expected(store, name));
         // For each process: when its answers were given, and the earliest period that each can be of.
@@ -33,7 +33,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
             // A server that cannot write uses the leader's rows only while it reaches the leader.
-            let earlier = earlier.filter(|_| !storm.world.nodes[probe.node].server);
+            let earlier = earlier.filter(|_| !sim.world.nodes[probe.node].server);
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
             let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));
@@ -52,11 +52,13 @@ fn locate(
 ) -> Result<usize, &'static str> {
     let mut problem = "was never true";
     for (position, period) in timeline.iter().enumerate().filter(|(_, period)| period.value == *answer) {
-        problem = match () {
-            () if position < earliest => "goes back in time",
-            () if period.until.saturating_add(max_age) < probe.begun => "is too old",
-            () => return Ok(position),
-        };
+        if position < earliest {
+            problem = "goes back in time";
+        } else if period.until.saturating_add(max_age) < probe.begun {
+            problem = "is too old";
+        } else {
+            return Ok(position);
+        }
     }
     Err(problem)
 }

@@ -1,5 +1,6 @@
-//! In a production cluster, the background tasks have done their work after the calm: the configured tokens exist, expired
-//! ones are gone, and the catalog has each client agent's dependencies. Only a restore ever replaces the root.
+//! In a production cluster, the background tasks have done their work after the recovery phase: the configured tokens
+//! exist, expired ones are gone, and the catalog has each client agent's dependencies. Only a restore ever replaces the
+//! root.
 
 use crate::Storm;
 use crate::node::unix_ms;
@@ -10,8 +11,8 @@ use lictor_catalog::Command;
 /// Maximum time from a token's expiry to its deletion.
 const DELETED_WITHIN_MS: u64 = 10_000;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let world = &storm.world;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let world = &sim.world;
     let Some((_, store)) = world.discovery.states.values().next_back().filter(|_| world.production) else {
         return Ok(());
     };
@@ -29,7 +30,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
     {
         return Err("the root is missing, or was replaced without a restore".to_owned());
     }
-    for row in storm.wanted().filter(|(_, node)| !node.server).filter_map(|(_, node)| store.node(&node.name)) {
+    for row in sim.wanted().filter(|(_, node)| !node.server).filter_map(|(_, node)| store.node(&node.name)) {
         let mut since_creation = world.logs.commands.iter().filter(|agreed| agreed.index > row.create_index.0);
         if !since_creation.any(|agreed| matches!(&agreed.command, Command::Depend { node, .. } if *node == row.name)) {
             return Err(format!("{} has not reported its dependencies since index {}", row.name, row.create_index));

@@ -1,9 +1,10 @@
-//! An elected server holds everything that was agreed in earlier epochs (Raft's paper, figure 3: leader completeness).
+//! An elected server holds everything that was committed in earlier epochs (Raft's paper, figure 3: leader
+//! completeness).
 
 use crate::Storm;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    for election in &storm.world.logs.elections {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    for election in &sim.world.logs.elections {
         let Some(agreed) = election.agreed else { continue };
         if election.held != Some(agreed) {
             return Err(format!(

@@ -1,11 +1,11 @@
-//! Every operation is answered, and enough writes are accepted for a storm to be meaningful.
+//! Every operation is answered, and enough writes are accepted for a simulation run to be meaningful.
 
 use crate::{Ended, Kind, Storm};
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
     let mut writes = 0;
     let mut acked = 0;
-    for (at, op) in storm.world.history.iter().enumerate() {
+    for (at, op) in sim.world.history.iter().enumerate() {
         if !matches!(op.kind, Kind::Put { .. } | Kind::Cas { .. } | Kind::Delete { .. } | Kind::Get { .. }) {
             continue;
         }

@@ -1,5 +1,5 @@
-//! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader. One
-//! that has existed for that long is accepted.
+//! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader.
+//! One that has existed for that long is accepted.
 
 use crate::discovery::ProbeResult;
 use crate::production::TOKEN_TTL;
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 /// Covers clock drift, and the interval at which conditions are observed.
 const ALLOWANCE: u64 = 200 * MS;
 
-pub(super) fn check(storm: &Storm) -> Result<(), String> {
-    let discovery = &storm.world.discovery;
+pub(super) fn check(sim: &Storm) -> Result<(), String> {
+    let discovery = &sim.world.discovery;
     let mut timelines = BTreeMap::new();
     for probe in &discovery.probes {
         let Some((ended, ProbeResult::Token { token, target, status })) = &probe.ended else { continue };

@@ -30,8 +30,13 @@ impl Cluster {
         // The limits of the product, and no hashes of the whole catalog.
         let mut world = World::new(Setup { consensus: consensus::Config::default(), hash_every: u64::MAX, ..setup });
         world.net.endpoints.insert(HEALTH_URL.to_owned(), Endpoint::Open);
-        world.nodes.iter_mut().for_each(|node| (node.wanted, node.varies_dns) = (node.server, false));
-        (0..SERVERS).for_each(|server| world.start(server));
+        for node in &mut world.nodes {
+            node.wanted = node.server;
+            node.varies_dns = false;
+        }
+        for server in 0..SERVERS {
+            world.start(server);
+        }
         let mut cluster = Self { world };
         cluster.wait(|cluster| convergence::complete(cluster, 0))?;
         cluster.world.run(5 * SECOND);
@@ -70,13 +75,13 @@ impl Cluster {
             self.world.call(client, Method::Put, "/v1/agent/service/register", &body.to_string());
         }
         let upstream = self.upstream(client);
-        self.world.spawn_own(client, async move |desk| {
+        self.world.spawn_own(client, async move |host| {
             loop {
-                dns::look_up(desk.clone(), &upstream).await;
-                let next = desk.now() + LOOKUP_INTERVAL;
+                dns::look_up(host.clone(), &upstream).await;
+                let next = host.now() + LOOKUP_INTERVAL;
                 // A pause ends early when the servers change.
-                while desk.now() < next {
-                    desk.pause(next.since(desk.now()), desk.leadership()).await;
+                while host.now() < next {
+                    host.pause(next.since(host.now()), host.leadership()).await;
                 }
             }
         });
@@ -84,13 +89,17 @@ impl Cluster {
 
     /// Stops these client agents by SIGTERM, starts them again, and waits until their services are healthy.
     pub(super) fn restart_clients(&mut self, clients: Vec<usize>) -> Result<(), String> {
-        clients.iter().for_each(|client| self.world.terminate(*client));
+        for &client in &clients {
+            self.world.terminate(client);
+        }
         self.wait(|cluster| match clients.iter().find(|client| cluster.world.process(**client).is_some()) {
             Some(client) => Err(format!("agent {client} does not stop")),
             None => Ok(()),
         })?;
         self.world.run(DOWNTIME);
-        clients.into_iter().for_each(|client| self.start_client(client));
+        for client in clients {
+            self.start_client(client);
+        }
         self.wait(convergence::catalogs)
     }
 

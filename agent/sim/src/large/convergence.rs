@@ -49,14 +49,15 @@ pub(super) fn catalogs(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// The catalogs are right, and every client agent is subscribed to its upstream, which a leader confirmed after `since`.
+/// The catalogs are right, and every client agent is subscribed to its upstream, which a leader confirmed after
+/// `since`.
 pub(super) fn served(cluster: &Cluster, since: u64) -> Result<(), String> {
     catalogs(cluster)?;
     let store = leader_store(cluster)?;
     let now = cluster.world.now;
     for (at, node, process) in running(cluster).filter(|(_, node, _)| !node.server) {
         let upstream = cluster.upstream(at);
-        let held = process.desk.state.cache().lock().get(&Scope::Service(upstream.clone()), node.local_now(now));
+        let held = process.host.state.cache().lock().get(&Scope::Service(upstream.clone()), node.local_now(now));
         let held = held.filter(|held| held.age < Duration::from_nanos(now - since));
         if held.is_none_or(|held| dns::expected(&held.store, &upstream) != dns::expected(store, &upstream)) {
             return Err(format!("{} has no current view of {upstream}", node.name));
@@ -78,7 +79,8 @@ pub(super) fn complete(cluster: &Cluster, since: u64) -> Result<(), String> {
     served(cluster, since)
 }
 
-/// No log entry from the `first` on marks a running agent as failed, and no agent has seen more failures than there were.
+/// No log entry from the `first` on marks a running agent as failed, and no agent has seen more failures than there
+/// were.
 pub(super) fn no_false_failure(cluster: &Cluster, first: usize) -> Result<(), String> {
     let stopped: BTreeSet<&str> = stopped(cluster).map(|node| node.name.as_str()).collect();
     for agreed in &cluster.world.logs.commands[first..] {

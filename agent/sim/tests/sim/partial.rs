@@ -1,5 +1,5 @@
-//! Partial partitions of five servers, with both engines on the same seeds. With `--nocapture`, each test prints its row
-//! of the table in `docs/performance.md`.
+//! Partial partitions of five servers, with both engines on the same seeds. With `--nocapture`, each test prints its
+//! row of the table in `docs/performance.md`.
 
 use crate::cluster::{first_acked, settled, value};
 use crate::replay;
@@ -41,10 +41,10 @@ fn pause(algorithm: Algorithm, seed: u64, cut: Cut) -> Option<u64> {
         assert_eq!(world.logs.elections.len(), elections, "{algorithm}, seed {seed}: the new leader stays");
     }
     world.supervised = true;
-    let storm = Storm::over(seed, world, Vec::new(), 40 * SECOND);
+    let sim = Storm::over(seed, world, Vec::new(), 40 * SECOND);
     // Most writes fall into the pause, and all of them on one key.
     for Invariant { name, check } in INVARIANTS.iter().filter(|one| !["progress", "linearizable"].contains(&one.name)) {
-        assert_eq!(check(&storm), Ok(()), "{name} with {algorithm}, seed {seed}");
+        assert_eq!(check(&sim), Ok(()), "{name} with {algorithm}, seed {seed}");
     }
     pause
 }

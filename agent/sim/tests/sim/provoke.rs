@@ -1,6 +1,6 @@
 //! Situations in which certain kinds of bugs would show. They do not depend on any bug: each brings a cluster into a
-//! state in which a rule matters, lets clients work, and ends in a calm, after which all invariants of storms must
-//! hold.
+//! state in which a rule matters, lets clients work, and ends in a recovery phase, after which all invariants of
+//! simulation runs must hold.
 
 use crate::cluster::settled;
 use crate::replay;
@@ -10,7 +10,7 @@ use lictor_consensus::Status;
 use lictor_gossip::MemberStatus;
 use lictor_sim::{Bug, Ended, MS, Mode, SECOND, Setup, Storm, World};
 
-/// Duration of the calm after a situation.
+/// Duration of the recovery phase after a situation.
 const CALM: u64 = 40 * SECOND;
 
 /// A violation found during the situation.
@@ -18,7 +18,7 @@ pub(crate) type Violation = (&'static str, String);
 
 /// A finished situation.
 pub(crate) struct Ran {
-    pub(crate) storm: Storm,
+    pub(crate) sim: Storm,
     pub(crate) violated: Option<Violation>,
 }
 
@@ -66,7 +66,7 @@ impl Scene {
     }
 
     fn over(self) -> Ran {
-        Ran { storm: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
+        Ran { sim: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
     }
 }
 
@@ -249,7 +249,7 @@ pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
         world.start_later(late, 100 * MS);
         world.run(40 * SECOND);
     }
-    Ran { storm: Storm::over(seed, world, plan, CALM), violated: None }
+    Ran { sim: Storm::over(seed, world, plan, CALM), violated: None }
 }
 
 /// The directory of one follower is emptied while the other one lags behind. Then the leader is cut off.
