@@ -14,6 +14,7 @@ pub mod fixture;
 pub mod message;
 pub mod name;
 mod node;
+mod os;
 mod record;
 pub mod recursion;
 mod reverse;

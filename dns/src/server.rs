@@ -6,7 +6,7 @@
 mod datagrams;
 mod handler;
 mod limiter;
-mod local;
+
 mod outbox;
 mod recent;
 mod resolver;
@@ -20,6 +20,7 @@ pub(crate) use streams::TCP_MAX;
 pub use streams::{Admit, Stream};
 
 use crate::message::{self, Needs, Question};
+use crate::os;
 use crate::recursion::Recursion;
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
@@ -27,23 +28,17 @@ use datagrams::{Stop, Worker};
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
-use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt, socket,
-    sockopt,
-};
+
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::AsRawFd as _;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Requested size of the receive buffer, so that a burst waits in the kernel, which may grant less.
-const RECEIVE_BUFFER: usize = 1 << 20;
-const TCP_BACKLOG: i32 = 1024;
 /// Maximum number of questions whose part of the catalog is being fetched. Further ones are answered with SERVFAIL.
 const FETCHES_MAX: usize = 1024;
 /// Maximum number of questions that wait for recursors. Further ones are answered with SERVFAIL.
@@ -86,46 +81,10 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
 
 /// TCP first, without sharing: two agents on one port must collide rather than split the questions between them.
 fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
-    let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    let open = |kind| {
-        let socket = socket(family, kind, close_on_exec(), None)?;
-        if family == AddressFamily::Inet6 {
-            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-        }
-        io::Result::Ok(socket)
-    };
-    let stream = open(SockType::Stream)?;
-    setsockopt(&stream, sockopt::ReuseAddr, &true)?;
-    bind_socket(stream.as_raw_fd(), &SockaddrStorage::from(address))?;
-    listen(&stream, Backlog::new(TCP_BACKLOG)?)?;
-    let listener = TcpListener::from(stream);
+    let listener = os::listen_tcp(address)?;
     let address = listener.local_addr()?;
-    let mut bound = Vec::with_capacity(sockets);
-    for _ in 0..sockets.max(1) {
-        let datagram = open(SockType::Datagram)?;
-        if sockets > 1 {
-            setsockopt(&datagram, sockopt::ReusePort, &true)?;
-        }
-        // Only a request: it also works with the kernel's own limit.
-        let _ = setsockopt(&datagram, sockopt::RcvBuf, &RECEIVE_BUFFER);
-        #[cfg(target_os = "linux")]
-        if address.ip().is_unspecified() {
-            local::tell(&datagram, family)?;
-        }
-        bind_socket(datagram.as_raw_fd(), &SockaddrStorage::from(address))?;
-        bound.push(UdpSocket::from(datagram));
-    }
-    Ok((bound, listener))
-}
-
-#[cfg(target_os = "linux")]
-const fn close_on_exec() -> SockFlag {
-    SockFlag::SOCK_CLOEXEC
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn close_on_exec() -> SockFlag {
-    SockFlag::empty()
+    let udp = (0..sockets.max(1)).map(|_| os::bind_udp(address, sockets > 1)).collect::<io::Result<_>>()?;
+    Ok((udp, listener))
 }
 
 /// A server for any number of addresses.

@@ -1,23 +1,19 @@
 //! UDP: each socket has a thread of its own, which takes and sends messages in batches.
 
 use super::recent::Recent;
-use super::{CurrentSettings, Shared, local, rng};
+use super::{CurrentSettings, Shared, rng};
 use crate::message::{Asker, Needs, Outcome, Question, Transport};
+use crate::os::{self, BatchIo, Peer};
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::SplitMix64;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{MsgFlags, SockaddrStorage, sendmsg};
+
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Maximum number of messages taken from a socket by one system call.
-#[cfg(target_os = "linux")]
-const BATCH: usize = 32;
 /// Maximum size of a question over UDP, in bytes.
 const QUESTION_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
@@ -62,8 +58,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
     fn rest_after(&self, error: io::Error) {
         use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
         if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) {
-            let mut files = [self.socket.as_fd(), self.stop.pipe.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-            let _receive_decides = poll(&mut files, PollTimeout::NONE);
+            os::wait_readable(&self.socket, &self.stop.pipe);
         } else {
             tracing::warn!(%error, "receiving DNS questions failed; trying again");
             std::thread::park_timeout(LOOK_UP);
@@ -72,7 +67,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
 
     /// Whether `out` now holds a reply for `peer`.
     fn answer(&mut self, settings: &Arc<Settings>, message: &[u8], peer: Peer, out: &mut Vec<u8>) -> bool {
-        let Some(sender) = sender(&peer.address).filter(|sender| sender.port() != 0) else { return false };
+        let Some(sender) = peer.address().filter(|sender| sender.port() != 0) else { return false };
         let rng = &mut |sides| self.rng.below(sides);
         let source = &*self.shared.source;
         source.asked_by(sender.ip());
@@ -107,129 +102,39 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         self.runtime.spawn(async move {
             let mut out = Vec::new();
             shared.finish(question, needs, place, &settings, &mut out).await;
-            let source = peer.asked.map(local::Source::new);
-            let source = source.as_ref().map(local::Source::message);
-            let bytes = [io::IoSlice::new(&out)];
-            let flags = MsgFlags::MSG_DONTWAIT;
-            // A full socket drops the reply, as a full network would; the client asks again.
-            let _ = sendmsg(socket.as_raw_fd(), &bytes, source.as_slice(), flags, Some(&peer.address));
+            os::try_send(&socket, &out, &peer);
             shared.source.answered(1, begun);
         });
         false
     }
 
-    /// Receives and sends by batches.
-    #[cfg(target_os = "linux")]
+    /// Answers queries until the server stops.
     pub(super) fn run(mut self) {
-        use nix::sys::socket::MultiHeaders;
-        let wildcard = self.socket.local_addr().is_ok_and(|own| own.ip().is_unspecified());
-        let headers = || MultiHeaders::<SockaddrStorage>::preallocate(BATCH, wildcard.then(local::space));
-        let mut incoming = headers();
-        let mut outgoing = headers();
-        let mut questions = vec![[0u8; QUESTION_MAX]; BATCH];
-        let mut replies: Vec<Vec<u8>> = vec![Vec::new(); BATCH];
-        let mut received: Vec<(usize, Peer)> = Vec::with_capacity(BATCH);
-        let mut to: Vec<Peer> = Vec::with_capacity(BATCH);
+        let mut batch_io = BatchIo::new(&self.socket);
+        let mut questions = vec![[0u8; QUESTION_MAX]; BatchIo::CAPACITY];
+        let mut replies: Vec<Vec<u8>> = vec![Vec::new(); BatchIo::CAPACITY];
+        let mut received: Vec<(usize, Peer)> = Vec::with_capacity(BatchIo::CAPACITY);
+        let mut recipients: Vec<Peer> = Vec::with_capacity(BatchIo::CAPACITY);
         while !self.stopped() {
             received.clear();
-            let fd = self.socket.as_raw_fd();
-            if let Err(error) = receive_batch(fd, &mut incoming, &mut questions, &mut received) {
-                self.rest_after(error.into());
+            if let Err(error) = batch_io.receive(&self.socket, &mut questions, &mut received) {
+                self.rest_after(error);
                 continue;
             }
             let begun = self.shared.source.moment();
             let settings = (self.shared.settings)();
-            to.clear();
+            recipients.clear();
             for ((length, peer), question) in received.iter().zip(&questions) {
                 let Some(question) = question.get(..*length) else { continue };
-                if self.answer(&settings, question, *peer, &mut replies[to.len()]) {
-                    to.push(*peer);
+                if self.answer(&settings, question, *peer, &mut replies[recipients.len()]) {
+                    recipients.push(*peer);
                 }
             }
-            send_batch(fd, &mut outgoing, &replies, &to);
-            self.shared.source.answered(to.len(), begun);
-            for reply in &mut replies[..to.len()] {
+            batch_io.send(&self.socket, &replies, &recipients);
+            self.shared.source.answered(recipients.len(), begun);
+            for reply in &mut replies[..recipients.len()] {
                 reply.shrink_to(REPLY_KEPT);
             }
         }
     }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn run(mut self) {
-        let mut question = [0u8; QUESTION_MAX];
-        let mut reply = Vec::new();
-        while !self.stopped() {
-            let (length, from) = match self.socket.recv_from(&mut question) {
-                Ok(received) => received,
-                Err(error) => {
-                    self.rest_after(error);
-                    continue;
-                }
-            };
-            let begun = self.shared.source.moment();
-            let settings = (self.shared.settings)();
-            let peer = Peer { address: from.into(), asked: None };
-            if self.answer(&settings, &question[..length], peer, &mut reply) {
-                let _ = self.socket.send_to(&reply, from);
-                self.shared.source.answered(1, begun);
-                reply.shrink_to(REPLY_KEPT);
-            }
-        }
-    }
-}
-
-/// The sender of a datagram, and the address of this machine that it was sent to. The reply must come from there (RFC
-/// 2181 §4.1); the system ensures this itself where the socket is bound to one address.
-#[derive(Clone, Copy)]
-struct Peer {
-    address: SockaddrStorage,
-    asked: Option<IpAddr>,
-}
-
-/// Waits for one message, and also takes those that have already arrived: the length and the sender of each.
-#[cfg(target_os = "linux")]
-fn receive_batch(
-    fd: std::os::fd::RawFd,
-    headers: &mut nix::sys::socket::MultiHeaders<SockaddrStorage>,
-    buffers: &mut [[u8; QUESTION_MAX]],
-    received: &mut Vec<(usize, Peer)>,
-) -> nix::Result<()> {
-    let mut slices: Vec<_> = buffers.iter_mut().map(|buffer| [io::IoSliceMut::new(buffer)]).collect();
-    let messages = nix::sys::socket::recvmmsg(fd, headers, slices.iter_mut(), MsgFlags::MSG_WAITFORONE, None)?;
-    received.extend(messages.map(|message| {
-        let asked = message.cmsgs().ok().and_then(|mut notes| notes.find_map(|note| local::address(&note)));
-        // The system always names the sender of a datagram; one without a port gets no reply.
-        let address = message.address.unwrap_or_else(|| SocketAddr::from(([0; 4], 0)).into());
-        (message.bytes, Peer { address, asked })
-    }));
-    Ok(())
-}
-
-/// Sends each reply to its address; consecutive ones that leave from the same address of ours are sent together. One
-/// that cannot be sent is skipped: it must not stop those behind it.
-#[cfg(target_os = "linux")]
-fn send_batch(
-    fd: std::os::fd::RawFd,
-    headers: &mut nix::sys::socket::MultiHeaders<SockaddrStorage>,
-    replies: &[Vec<u8>],
-    to: &[Peer],
-) {
-    let slices: Vec<_> = replies.iter().map(|reply| [io::IoSlice::new(reply)]).collect();
-    let addresses: Vec<_> = to.iter().map(|peer| Some(peer.address)).collect();
-    let mut done = 0;
-    while done < to.len() {
-        let asked = to[done].asked;
-        let end = done + to[done..].iter().take_while(|peer| peer.asked == asked).count();
-        let source = asked.map(local::Source::new);
-        let source = source.as_ref().map(local::Source::message);
-        let slices = &slices[done..end];
-        let to = &addresses[done..end];
-        let sent = nix::sys::socket::sendmmsg(fd, headers, slices, to, source.as_slice(), MsgFlags::empty());
-        done += sent.map_or(1, |sent| sent.count().max(1));
-    }
-}
-
-fn sender(address: &SockaddrStorage) -> Option<SocketAddr> {
-    let v4 = address.as_sockaddr_in().map(|v4| SocketAddr::from((v4.ip(), v4.port())));
-    v4.or_else(|| address.as_sockaddr_in6().map(|v6| SocketAddr::from((v6.ip(), v6.port()))))
 }
