@@ -34,5 +34,12 @@ pub use source::{NoDatacenter, Provenance, Source, Unavailable};
 #[doc(hidden)]
 pub use target::Target;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex even if it is poisoned: a panic in one query must not fail all later ones.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 #[cfg(test)]
 mod tests;

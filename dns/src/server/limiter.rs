@@ -1,8 +1,9 @@
 //! Keeps answers over UDP from being turned against others: a question can be sent in the name of any address.
 
+use crate::lock;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Maximum number of networks whose answers are counted in one second. Further ones have had theirs.
 const NETWORKS_MAX: usize = 65_536;
@@ -27,7 +28,7 @@ impl Limiter {
         if rate == 0 {
             return None;
         }
-        let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut second = lock(&self.0);
         if second.unix != unix {
             second.unix = unix;
             second.answers.clear();

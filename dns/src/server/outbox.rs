@@ -1,9 +1,10 @@
 //! The [`ResponseHandler`] of a connection. It collects responses, so that those to pipelined queries share one write.
 
+use crate::lock;
 use async_trait::async_trait;
 use hickory_proto::rr::Record;
 use hickory_proto::serialize::binary::BinEncoder;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use trust_dns_server::net::NetError;
 use trust_dns_server::server::{ResponseHandler, ResponseInfo};
 use trust_dns_server::zone_handler::MessageResponse;
@@ -32,7 +33,7 @@ impl Outbox {
     }
 
     fn buffer(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

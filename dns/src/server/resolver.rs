@@ -4,6 +4,7 @@ pub(super) mod exchange;
 mod failover;
 mod slots;
 
+use crate::lock;
 use crate::message::Transport;
 use crate::settings;
 use failover::Failover;
@@ -12,7 +13,7 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use slots::Slots;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -130,7 +131,7 @@ impl Default for Resolver {
 
 impl Resolver {
     fn kept(&self) -> MutexGuard<'_, HashMap<Key, Kept>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.kept)
     }
 
     /// The reply of the first recursor that has one; `None` if none has. `now`: in seconds since 1970.
@@ -228,7 +229,7 @@ impl Resolver {
     }
 
     fn flight(&self, key: &Key) -> Arc<Flight> {
-        let mut flights = self.flights.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flights = lock(&self.flights);
         if let Some(flight) = flights.get(key).and_then(Weak::upgrade) {
             return flight;
         }

@@ -4,6 +4,7 @@
 //! head start, and its first response ends that. It may also just be slow, so a response that overtakes it is provisional.
 
 use super::exchange;
+use crate::lock;
 use crate::message::Transport;
 use crate::server::rng;
 use crate::settings::Recursors;
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -108,7 +109,7 @@ impl Failover {
     }
 
     fn health(&self, server: SocketAddr, transport: Transport, recursors: &Recursors) -> Arc<Health> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         known.retain(|(server, _), _| recursors.servers.contains(server));
         Arc::clone(known.entry((server, transport)).or_default())
     }

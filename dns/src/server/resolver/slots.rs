@@ -1,8 +1,9 @@
 //! Bounds the queries in progress. When all slots are taken, the oldest slow query makes way for a new one, so that
 //! queries for a zone that never responds cannot starve the others.
 
+use crate::lock;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
@@ -68,7 +69,7 @@ impl Slots {
     }
 
     fn slow(&self) -> MutexGuard<'_, VecDeque<oneshot::Sender<()>>> {
-        self.slow.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.slow)
     }
 }
 
