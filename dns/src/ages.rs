@@ -1,20 +1,20 @@
-//! Since when services are as they are, for answers that may be cached for no longer than that: after a change, the next one is
-//! often near.
+//! Tracks how long each service has been unchanged. An adaptive TTL is at most that long, because one change is often
+//! followed by another.
 
 use crate::lock;
 use lictor_catalog::Index;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-/// Maximum number of services whose age is known. When there are more, all are new again.
+/// Maximum number of tracked services. Beyond it, all ages start again at 0.
 const KEPT_MAX: usize = 4096;
 
-/// The services that were asked for: each with the index of its last change, and the second in which that was first seen.
+/// For each queried service, the index of its last change and the Unix time at which that index was first seen.
 #[derive(Debug, Default)]
 pub struct Ages(Mutex<HashMap<String, (Index, u32)>>);
 
 impl Ages {
-    /// For how many seconds a service has been seen as it is. `changed`: the index of its last change.
+    /// The number of seconds for which a service has been seen unchanged. `changed` is the index of its last change.
     pub(crate) fn of(&self, service: &str, changed: Index, now_unix: u32) -> u32 {
         let mut known = lock(&self.0);
         match known.get_mut(service) {

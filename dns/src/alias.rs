@@ -5,7 +5,7 @@
 
 use crate::answer::{Answer, Ask};
 use crate::message::Question;
-use crate::rows::{Key, Place};
+use crate::rows::{Key, Loaded, Place};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
@@ -49,7 +49,7 @@ pub(crate) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(crate) fn new(
         question: &'a Question,
-        (store, place): (&Store, Place<'_>),
+        store: &Store, place: Place<'_>,
         settings: &'a Settings,
         now_unix: u32,
         rng: &mut impl FnMut(u64) -> u64,
@@ -71,8 +71,9 @@ impl<'a> Draft<'a> {
         while !self.is_complete() {
             for (alias, section) in std::mem::take(&mut self.aliases) {
                 match alias.key.load(source, self.settings) {
-                    Ok(Some(rows)) => self.resolve(&alias, section, source, rows),
-                    Ok(None) | Err(Unavailable) => missing.push((alias, section)),
+                    Ok(Loaded::Rows(rows)) => self.resolve(&alias, section, source, Some(rows)),
+Ok(Loaded::UnknownDatacenter) => {}
+Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
                 }
             }
         }
@@ -113,7 +114,7 @@ impl<'a> Draft<'a> {
     }
 
     fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: Option<S::Held>) {
-        // Rows of another scope would yield the same alias again.
+        // Rows that do not cover the alias would yield the same alias again, forever.
         let Some(rows) = &rows.filter(|rows| rows.covers(&alias.key.scope)) else { return };
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
@@ -129,7 +130,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// The section of each alias that the answer uses, once for each name.
+/// Pairs each alias that the answer refers to with its section, once for each name.
 fn locate(aliases: Vec<Alias>, answer: &Answer) -> Vec<(Alias, Section)> {
     if aliases.is_empty() {
         return Vec::new();

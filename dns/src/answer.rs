@@ -17,7 +17,7 @@ use std::net::IpAddr;
 /// Maximum number of CNAMEs that are followed in a row, all into our own domain, as Consul does.
 const LEVELS_MAX: u8 = 3;
 
-/// Maximum number of records beside a CNAME to a client without EDNS.
+/// Maximum number of records that follow a CNAME, for a client without EDNS.
 pub(crate) const FOLLOWED_MAX: usize = 5;
 
 /// The sections of an answer, before they are fitted to a transport.
@@ -44,7 +44,7 @@ impl Answer {
     }
 }
 
-/// What the client can take, so that no more records are made than can be sent.
+/// The limits of a reply, so that no more records are built than can be sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Room {
     /// Maximum number of answers: more would be cut off.
@@ -52,14 +52,14 @@ pub struct Room {
     pub edns: bool,
 }
 
-/// Everything that an answer is made from.
+/// The inputs of an answer.
 pub(crate) struct Ask<'a> {
     pub(crate) store: &'a Store,
     pub(crate) place: Place<'a>,
     pub(crate) settings: &'a Settings,
-    /// The domain that was asked; the answer's own names lie in it.
+    /// The queried domain. Names in the answer are built under it.
     pub(crate) domain: &'a Name,
-    /// The name as it was asked: answers echo its spelling.
+    /// The queried name. Answers preserve its case.
     pub(crate) owner: &'a Name,
     pub(crate) kind: RecordType,
     /// The named port that was asked for.
@@ -68,13 +68,14 @@ pub(crate) struct Ask<'a> {
     pub(crate) source: Option<IpAddr>,
     pub(crate) room: Room,
     pub(crate) now_unix: u32,
+    /// Number of CNAMEs that were followed to get here.
     pub(crate) level: u8,
     /// Collects the names that the answer points to and `store` does not cover.
     pub(crate) aliases: &'a RefCell<Vec<Alias>>,
 }
 
-/// Answers `query` of `source`, whose meaning is `asked`. `store` must cover `asked.scope(..)`. `rng(n)` returns a
-/// random number below `n`.
+/// Answers a query. `question` is the query, its parsed name and the client's address. `store` must cover
+/// [`Asked::scope`]. `rng(n)` returns a random number below `n`.
 pub fn answer(
     store: &Store,
     settings: &Settings,
@@ -83,7 +84,10 @@ pub fn answer(
     now_unix: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    Ask::new(store, settings, question, room, now_unix, &RefCell::default()).answer(question.1, rng)
+    let (query, asked, source) = question;
+    let aliases = RefCell::default();
+    let ask = Ask::new(store, settings, query, asked, room, now_unix, &aliases);
+    Ask { source, ..ask }.answer(asked, rng)
 }
 
 pub(crate) fn is_arpa(name: &Name) -> bool {
@@ -94,7 +98,7 @@ impl<'a> Ask<'a> {
     pub(crate) fn new(
         store: &'a Store,
         settings: &'a Settings,
-        (query, asked, source): (&'a Query, &Asked, Option<IpAddr>),
+        query: &'a Query, asked: &Asked,
         room: Room,
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
@@ -109,9 +113,7 @@ impl<'a> Ask<'a> {
             domain,
             owner,
             kind,
-            port: None,
-            source,
-            room,
+            port: None, source: None, room,
             now_unix,
             level: 0,
             aliases,
@@ -132,10 +134,10 @@ impl<'a> Ask<'a> {
 
     fn look_up(&self, asked: &Asked, rng: &mut impl FnMut(u64) -> u64) -> Answer {
         match &asked.subject {
-            // An address written in the name is the same everywhere.
+            // An address that is encoded in the name is the same in every datacenter.
             Subject::Address(address) => self.address(*address),
             Subject::Virtual(name) => self.virtual_address(name, asked),
-            // The datacenter is unknown.
+            // The name is in another datacenter, but the rows are not from there: that datacenter is unknown.
             _ if asked.elsewhere.as_deref() != self.place.asked => self.not_found(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
@@ -173,7 +175,7 @@ impl<'a> Ask<'a> {
         Answer { authorities: vec![self.soa()], ..Answer::empty(ResponseCode::NXDomain, true) }
     }
 
-    /// The name exists, but has no record of the kind (RFC 2308 §2.2).
+    /// NODATA: the name exists, but has no record of the queried type (RFC 2308 §2.2).
     pub(crate) fn no_data(&self) -> Answer {
         Answer { authorities: vec![self.soa()], ..self.nothing() }
     }
@@ -187,7 +189,7 @@ impl<'a> Ask<'a> {
         let soa = self.settings.soa;
         let under = |label: &[u8]| {
             let name = Name::new().append_label(label).and_then(|name| name.append_domain(self.domain));
-            // A domain of full length leaves no room for a label before it; the domain itself is then the best name.
+            // If the domain is too long to take another label, use the domain itself.
             name.unwrap_or_else(|_| self.domain.clone())
         };
         let seconds = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
@@ -203,7 +205,8 @@ impl<'a> Ask<'a> {
         Record::from_rdata(self.domain.clone(), soa.min_ttl, RData::SOA(data))
     }
 
-    /// The address that is encoded in the name itself, in the answer or, for other kinds, beside it.
+    /// Answers with the address that the name encodes. If another type was queried, it goes into the additional
+    /// section.
     fn address(&self, address: IpAddr) -> Answer {
         let record = record::address_record(self.owner.clone(), self.settings.node_ttl(), address);
         if record::wants(self.kind, address) {
@@ -213,7 +216,7 @@ impl<'a> Ask<'a> {
         }
     }
 
-    /// A CNAME for a host name that stands where an address is expected, and what it leads to within our own domain.
+    /// For an address that is a host name: a CNAME, and the target's addresses if it is in our own domain.
     pub(crate) fn alias(&self, host: &str, ttl: u32) -> Vec<Record> {
         let Some(target) = record::host_name(host) else { return Vec::new() };
         let mut records = vec![Record::from_rdata(self.owner.clone(), ttl, RData::CNAME(CNAME(target.clone())))];
@@ -221,7 +224,8 @@ impl<'a> Ask<'a> {
         records
     }
 
-    /// The addresses behind a name of our own domain. One that `store` does not cover is left to the caller.
+    /// Resolves a name in our own domain. If `store` does not cover it, it is added to `aliases` for the caller to
+    /// fetch.
     pub(crate) fn follow(&self, target: &Name, ttl: u32) -> Vec<Record> {
         if self.level >= LEVELS_MAX {
             return Vec::new();

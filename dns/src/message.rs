@@ -5,7 +5,7 @@ use crate::alias::{Alias, Draft};
 use crate::answer::{Answer, Ask};
 use crate::name::{Asked, Subject};
 use crate::recursion::Recursion;
-use crate::rows::{Key, Place};
+use crate::rows::{Key, Loaded, Place};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::Fit;
@@ -51,19 +51,19 @@ impl From<Transport> for Asker {
     }
 }
 
-/// What a client may want to know of an answer, as an extended error (RFC 8914).
+/// Extra information about an answer, sent as an Extended DNS Error (RFC 8914).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remark {
-    /// It may be out of date: no server could be asked.
+    /// The answer may be out of date, because no server is reachable.
     Stale,
-    /// All instances are critical, and given nevertheless.
+    /// All instances are critical, and are returned anyway.
     Unhealthy,
     /// The service is below its minimum, so failing instances are included.
     Retained,
 }
 
 impl Remark {
-    /// As an option of EDNS: a code, and a text for people.
+    /// The EDNS option: an info code and a text for people.
     fn option(self) -> EdnsOption {
         let (code, text) = match self {
             Self::Stale => (3_u16, "no server could be asked"),
@@ -74,7 +74,7 @@ impl Remark {
     }
 }
 
-/// What a received message is.
+/// The result of [`read`].
 #[derive(Debug)]
 pub enum Read {
     /// Not to be answered: not DNS, or itself a reply. Answering replies could make two servers answer each other
@@ -82,10 +82,11 @@ pub enum Read {
     Drop,
     /// Answered without looking at the catalog.
     Reply(Message),
+    /// A valid query.
     Ask(Box<Question>),
 }
 
-/// A question that was read, and how its reply must look.
+/// A decoded query, with what is needed to encode its reply.
 #[derive(Clone, Debug)]
 pub struct Question {
     /// The header of the question.
@@ -95,7 +96,7 @@ pub struct Question {
     pub(crate) query: Query,
     pub(crate) asked: Asked,
     edns: Option<Edns>,
-    /// Whether the client takes signatures (DO).
+    /// The query's DNSSEC OK bit.
     signed: bool,
     asker: Asker,
     /// Whether the rows for its answer may be out of date.
@@ -168,10 +169,10 @@ pub(crate) fn respond_traced<S: Source>(
     let finished = match key {
         None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
         Some(key) => match key.load(source, settings) {
-            Ok(Some(None)) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
-            Ok(Some(Some(store))) => {
+            Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
+            Ok(Loaded::Rows(store)) => {
                 question.report(source, &store);
-                let mut draft = Draft::new(&question, (&store, key.place(source, &store)), settings, now_unix, rng);
+                let mut draft = Draft::new(&question, &store, key.place(source, &store), settings, now_unix, rng);
                 if !draft.is_complete() {
                     inputs = Inputs::Aliases;
                     draft.load(source);
@@ -184,7 +185,7 @@ pub(crate) fn respond_traced<S: Source>(
                 }
                 question.conclude(answer, settings, out)
             }
-            Ok(None) => return (Outcome::Waits(question, Needs::Part(key.scope)), inputs),
+            Ok(Loaded::Missing) => return (Outcome::Waits(question, Needs::Part(key.scope)), inputs),
             Err(unavailable) => finish(&question, Err(unavailable), settings, now_unix, rng, out),
         },
     };
@@ -215,7 +216,7 @@ pub async fn resolve<S: Source>(
     if let Ok(rows) = rows {
         let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
         question.report(source, &rows);
-        let mut draft = Draft::new(question, (&rows, key.place(source, &rows)), settings, now_unix, rng);
+        let mut draft = Draft::new(question, &rows, key.place(source, &rows), settings, now_unix, rng);
         if draft.fetch(source, additionals_timeout).await.is_ok() {
             let Draft { answer, stale, .. } = draft;
             question.stale = stale;
@@ -225,7 +226,7 @@ pub async fn resolve<S: Source>(
     finish(question, Err(Unavailable), settings, now_unix, rng, out)
 }
 
-/// Writes the reply to a question once its part of the catalog was fetched, or could not be.
+/// Writes the reply to a question once its rows have been fetched, or the fetch has failed.
 ///
 /// # Errors
 /// What recursors must be asked first.
@@ -243,7 +244,7 @@ pub fn finish(
         Err(Unavailable) if question.scope() == Some(Scope::Servers) => {
             question.answer(&Store::default(), settings, now_unix, rng, out)
         }
-        // Others may know an address while the catalog cannot be asked.
+        // A recursor may know the address even while the catalog is unavailable.
         Err(Unavailable) if settings.recursors.are_set() && matches!(question.asked.subject, Subject::Reverse(_)) => {
             Err(Recursion::Question)
         }
@@ -321,7 +322,7 @@ const fn is_plausible(counts: HeaderCounts, size: usize) -> bool {
     12 + counts.queries as usize * QUESTION_MIN + records * RECORD_MIN <= size
 }
 
-/// Id, opcode and RD come back as they were sent.
+/// The header of a reply. The id, the opcode and the RD bit are copied from the query.
 fn reply_metadata(query: &Metadata, settings: &Settings) -> Metadata {
     let mut metadata = Metadata::new(query.id, MessageType::Response, query.op_code);
     metadata.recursion_desired = query.recursion_desired;
@@ -337,8 +338,9 @@ fn refusal(metadata: Metadata, code: ResponseCode) -> Message {
     reply
 }
 
-/// The OPT record of the reply: the client's size, its subnet with the scope of an answer that is valid everywhere, and
-/// the options that the client asked for. A client that proves its address may have answers of any size.
+/// Builds the reply's OPT record: the client's payload size, its subnet with scope 0 (the answer is valid for all
+/// clients), and the NSID and cookie if it sent those options. A valid server cookie proves the client's address, and
+/// so lifts the limit on the reply's size.
 fn echo(asked: &Edns, asker: &mut Asker, settings: &Settings) -> Edns {
     let mut edns = Edns::new();
     edns.set_max_payload(asked.max_payload());
@@ -358,11 +360,11 @@ fn echo(asked: &Edns, asker: &mut Asker, settings: &Settings) -> Edns {
         _ => None,
     });
     if let Some((cookie, returned)) = cookie {
-        let servers = settings.cookies.hash_one((cookie, asker.address)).to_be_bytes();
-        if returned == servers {
+        let server_cookie = settings.cookies.hash_one((cookie, asker.address)).to_be_bytes();
+        if returned == server_cookie {
             asker.answer_max = None;
         }
-        options.insert(EdnsOption::Unknown(COOKIE, [*cookie, servers].concat()));
+        options.insert(EdnsOption::Unknown(COOKIE, [*cookie, server_cookie].concat()));
     }
     edns
 }
@@ -378,7 +380,7 @@ fn narrow(edns: &mut Edns) {
 }
 
 impl Question {
-    /// Notes whether the rows are stale, and tells the source what the client asks for, if that is there.
+    /// Records whether the rows are stale. If the queried service has instances, reports the lookup to the source.
     fn report<S: Source>(&mut self, source: &S, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
         if let (Some(client), Some(Scope::Service(name) | Scope::Connect(name))) = (self.asker.address, self.scope())
@@ -393,7 +395,7 @@ impl Question {
         self.asked.elsewhere.is_some() || matches!(self.asked.subject, Subject::Prepared(_))
     }
 
-    /// The part of the catalog that the answer needs; `None` when it needs none.
+    /// The scope of the rows that the answer needs; `None` if it needs none.
     pub fn scope(&self) -> Option<Scope> {
         self.asked.scope(self.query.query_type())
     }
@@ -407,7 +409,8 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        self.conclude(Draft::new(self, (store, Place::default()), settings, now_unix, rng).answer, settings, out)
+        let draft = Draft::new(self, store, Place::default(), settings, now_unix, rng);
+        self.conclude(draft.answer, settings, out)
     }
 
     /// The inputs for answering from `store`.
@@ -418,26 +421,29 @@ impl Question {
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Ask<'a> {
-        Ask::new(store, settings, (&self.query, &self.asked, self.source()), self.fit(settings).room, now_unix, aliases)
+        let room = self.fit(settings).room;
+        let ask = Ask::new(store, settings, &self.query, &self.asked, room, now_unix, aliases);
+        Ask { source: self.source(), ..ask }
     }
 
     /// Writes an answer, unless recursors must be asked first.
     fn conclude(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
-        self.write(Recursion::of(answer, self.query.name(), &self.asked, settings)?, settings, out);
+        let answer = Recursion::of(answer, self.query.name(), &self.asked, settings)?;
+        self.write(answer, settings, out);
         Ok(())
     }
 
     fn fit(&self, settings: &Settings) -> Fit {
         let Asker { transport, answer_max, .. } = self.asker;
-        Fit::new((transport, answer_max), self.edns.as_ref(), self.query.query_type(), settings)
+        Fit::new(transport, answer_max, self.edns.as_ref(), self.query.query_type(), settings)
     }
 
-    /// Writes an answer, cut to what the client can take.
+    /// Writes an answer, truncated to the size that the client accepts.
     fn write(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) {
-        self.fit(settings).write(self.with(answer), out);
+        self.fit(settings).write(self.reply(answer), out);
     }
 
-    /// Writes an answer, with what recursors have said about hosts in it.
+    /// Writes an answer, together with the records that recursors have returned for the host names in it.
     pub fn complete(
         &self,
         mut answer: Answer,
@@ -451,7 +457,7 @@ impl Question {
         self.write(answer, settings, out);
     }
 
-    /// The question as recursors are asked it, and over which transport.
+    /// The query to forward to recursors, and the transport to use.
     pub fn to_recursors(&self) -> (Message, Transport) {
         let mut message = Message::query();
         message.metadata.recursion_desired = self.sent.recursion_desired;
@@ -466,7 +472,7 @@ impl Question {
         (message, self.asker.transport)
     }
 
-    /// Writes the reply of a recursor; `None`: none has one.
+    /// Relays the reply of a recursor, or writes SERVFAIL if there is none.
     pub fn pass_on(&self, reply: Option<Message>, settings: &Settings, out: &mut Vec<u8>) {
         let Some(mut reply) = reply else { return self.fail(settings, out) };
         reply.metadata.id = self.metadata.id;
@@ -479,13 +485,14 @@ impl Question {
         });
         if !self.fit(settings).takes(wire::write(&reply, true, out)) {
             // The client asks again over TCP.
-            (reply.answers, reply.authorities, reply.additionals) = Default::default();
+            reply.answers.clear(); reply.authorities.clear(); reply.additionals.clear();
             reply.metadata.truncation = true;
             wire::write(&reply, true, out);
         }
     }
 
-    /// Writes what can be said without waiting for what the answer needs.
+    /// Writes the best reply that needs no waiting: the answer without the addresses of external hosts, or else
+    /// SERVFAIL.
     pub fn give_up(&self, needs: Needs, settings: &Settings, out: &mut Vec<u8>) {
         match needs {
             Needs::Recursion(Recursion::Hosts(answer, _)) => self.write(answer, settings, out),
@@ -504,11 +511,11 @@ impl Question {
     /// Writes SERVFAIL: neither the catalog nor a recursor can be asked.
     pub fn fail(&self, settings: &Settings, out: &mut Vec<u8>) {
         let ours = self.asked.subject != Subject::Outside;
-        let reply = self.with(Answer::empty(ResponseCode::ServFail, ours));
+        let reply = self.reply(Answer::empty(ResponseCode::ServFail, ours));
         wire::write(&reply, !settings.disable_compression, out);
     }
 
-    fn with(&self, answer: Answer) -> Message {
+    fn reply(&self, answer: Answer) -> Message {
         let mut reply = refusal(self.metadata, answer.code);
         reply.metadata.authoritative = answer.authoritative;
         reply.queries.push(self.query.clone());
@@ -516,12 +523,16 @@ impl Question {
         reply.authorities = answer.authorities;
         reply.additionals = answer.additionals;
         reply.edns.clone_from(&self.edns);
-        if answer.code == ResponseCode::NoError && matches!(self.asked.subject, Subject::Prepared(_)) {
-            reply.edns.iter_mut().for_each(narrow);
-        }
         if let Some(edns) = &mut reply.edns {
-            let stale = self.stale.then_some(Remark::Stale);
-            stale.into_iter().chain(answer.remark).for_each(|remark| edns.options_mut().insert(remark.option()));
+            if answer.code == ResponseCode::NoError && matches!(self.asked.subject, Subject::Prepared(_)) {
+                narrow(edns);
+            }
+            if self.stale {
+                edns.options_mut().insert(Remark::Stale.option());
+            }
+            if let Some(remark) = answer.remark {
+                edns.options_mut().insert(remark.option());
+            }
         }
         reply
     }

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 pub(crate) fn node(ask: &Ask<'_>, name: &str) -> Answer {
     let Some(node) = ask.store.node(name) else {
+        // If a node `a.b` exists, then `b.node` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
         let above = ask.store.nodes().any(|node| is_below(&node.name, name));
         return if above { ask.no_data() } else { ask.not_found() };
     };
@@ -44,7 +45,7 @@ pub(crate) fn address<'a>(ask: &Ask<'_>, node: &'a Node) -> &'a str {
     record::of_family(ask, &node.address, |network| node.tagged_addresses.get(network))
 }
 
-/// The records that tell a node's address beside an answer that names it.
+/// The address records of a node, for the additional section of an answer that names it.
 pub(crate) fn glue(ask: &Ask<'_>, owner: &Name, node: &Node, ttl: u32) -> Vec<Record> {
     let own = address(&Ask { kind: RecordType::ANY, ..*ask }, node);
     match own.parse::<IpAddr>() {

@@ -1,4 +1,4 @@
-//! Recursion: what other name servers must be asked before an answer is whole, and where their answers belong.
+//! Decides what recursors must resolve before an answer is complete, and merges their records into it.
 
 use crate::answer::{Answer, FOLLOWED_MAX, is_arpa};
 use crate::name::{Asked, Subject};
@@ -20,7 +20,7 @@ pub enum Recursion {
 }
 
 impl Recursion {
-    /// The answer, if it is whole.
+    /// Returns the answer if it is complete.
     ///
     /// # Errors
     /// What recursors must be asked first.
@@ -51,7 +51,8 @@ impl Recursion {
 }
 
 impl Answer {
-    /// Adds what recursors say about a host: beside the record that names it, and with its TTL unless that is a node's.
+    /// Adds the records that recursors have returned for a host: to the answer section after a CNAME there, otherwise
+    /// to the additional section. They get the TTL of the record that points to them, except in a node lookup.
     pub(crate) fn add(&mut self, host: &Name, mut found: Vec<Record>, asked: &Asked, edns: bool) {
         if !edns {
             found.truncate(FOLLOWED_MAX);
@@ -60,7 +61,7 @@ impl Answer {
         let Some(pointer) = self.answers.iter().chain(&self.additionals).find(names) else { return };
         if !matches!(asked.subject, Subject::Node(_)) {
             let ttl = pointer.ttl;
-            found.iter_mut().for_each(|record| record.ttl = ttl);
+            for record in &mut found { record.ttl = ttl; }
         }
         let in_answer = matches!(pointer.data, RData::CNAME(_)) && self.answers.iter().any(|record| names(&record));
         if in_answer { self.answers.extend(found) } else { self.additionals.extend(found) }

@@ -6,25 +6,31 @@ use crate::source::{NoDatacenter, Provenance, Source, Unavailable};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{AllowAll, Execution, Store, query};
 
-/// Names the rows for an answer.
+/// Identifies the rows that an answer needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Key {
-    /// `None` for this one.
+    /// `None` for the local datacenter.
     pub(crate) datacenter: Option<String>,
     pub(crate) scope: Scope,
 }
 
-/// The datacenters behind a store.
+/// Which datacenter a store's rows belong to.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Place<'a> {
-    /// The one that it was requested from, if that is another.
+    /// The datacenter that the query named, if it is not the local one.
     pub(crate) asked: Option<&'a str>,
-    /// The one that its rows are from, if that is another.
+    /// The datacenter that the rows came from, if it is not the local one. After a failover, it was not the one named.
     pub(crate) provenance: Option<Provenance<'a>>,
 }
 
-/// `None` inside: there is no such datacenter.
-pub(crate) type Rows<S> = Option<<S as Source>::Held>;
+/// The result of looking for rows without waiting.
+pub(crate) enum Loaded<T> {
+    Rows(T),
+    /// The query names a datacenter that does not exist.
+    UnknownDatacenter,
+    /// The rows must be fetched.
+    Missing,
+}
 
 impl Key {
     pub(crate) fn place<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> Place<'a> {
@@ -40,31 +46,35 @@ impl Key {
         self.execution().and_then(|execution| query::failover(rows, &execution, &AllowAll)).is_some()
     }
 
-    /// For a query that fails over.
+    /// Whether a prepared query that fails over still has local instances, which are retained ones.
     fn finds_retained(&self, rows: &Store) -> bool {
         self.execution()
             .and_then(|execution| query::execute(rows, &execution, &AllowAll))
             .is_some_and(|found| !found.instances.is_empty())
     }
 
-    /// `Ok(None)`: they must be fetched.
-    pub(crate) fn load<S: Source>(&self, source: &S, settings: &Settings) -> Result<Option<Rows<S>>, Unavailable> {
+    /// Returns the rows if they are available without waiting.
+    pub(crate) fn load<S: Source>(&self, source: &S, settings: &Settings) -> Result<Loaded<S::Held>, Unavailable> {
         let (datacenter, own) = match &self.datacenter {
             Some(other) => (other, None),
             None => match source.load(&self.scope)? {
+                // The source takes the name of the local datacenter as a request to fail over.
                 Some(own) if self.fails_over(&own) => (&settings.datacenter, Some(own)),
-                own => return Ok(own.map(Some)),
+                Some(own) => return Ok(Loaded::Rows(own)),
+                None => return Ok(Loaded::Missing),
             },
         };
         Ok(match source.load_remote(datacenter, &self.scope) {
-            Ok(remote) => remote.map(Some),
-            Err(NoDatacenter) => Some(own),
+            Ok(remote) => remote.map_or(Loaded::Missing, Loaded::Rows),
+            Err(NoDatacenter) => own.map_or(Loaded::UnknownDatacenter, Loaded::Rows),
         })
     }
-
-    pub(crate) async fn fetch<S: Source>(&self, source: &S, settings: &Settings) -> Result<Rows<S>, Unavailable> {
-        if let Some(rows) = self.load(source, settings)? {
-            return Ok(rows);
+/// Waits for the rows. `None` if the datacenter does not exist.
+    pub(crate) async fn fetch<S: Source>(&self, source: &S, settings: &Settings) -> Result<Option<S::Held>, Unavailable> {
+        match self.load(source, settings)? {
+            Loaded::Rows(rows) => return Ok(Some(rows)),
+            Loaded::UnknownDatacenter => return Ok(None),
+            Loaded::Missing => {}
         }
         if let Some(other) = &self.datacenter {
             return source.fetch_remote(other, &self.scope).await;

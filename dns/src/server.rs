@@ -1,5 +1,5 @@
-//! The network: a question over UDP is answered by the thread that has received it, if nothing must be waited for; all others
-//! are answered by tasks, up to a limit. This is the only part of the crate with sockets, threads, tasks and randomness.
+//! The listeners. A UDP query that needs no waiting is answered by the thread that received it; the others are answered
+//! by a limited number of tasks. Only this module uses sockets, threads, tasks and randomness.
 //!
 //! Over TCP and TLS, hickory-server decodes each query into its `Request`, and [`Handler`] answers it.
 
@@ -39,11 +39,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Maximum number of questions whose part of the catalog is being fetched. Further ones are answered with SERVFAIL.
+/// Maximum number of queries that wait for rows of the catalog. Further ones get SERVFAIL.
 const FETCHES_MAX: usize = 1024;
 /// Maximum number of questions that wait for recursors. Further ones are answered with SERVFAIL.
 const RECURSIONS_MAX: usize = 1024;
-/// Timeout for fetching a part of the catalog: no resolver waits longer.
+/// Timeout for fetching rows of the catalog. Stub resolvers give up after this long.
 const FETCH_TIME: Duration = Duration::from_secs(5);
 /// Timeout for the addresses of SRV targets, without which an answer is still of use.
 const ADDITIONALS_TIME: Duration = Duration::from_millis(500);
@@ -52,12 +52,12 @@ const ADDITIONALS_TIME: Duration = Duration::from_millis(500);
 pub trait CurrentSettings: Fn() -> Arc<Settings> + Send + Sync + 'static {}
 impl<F: Fn() -> Arc<Settings> + Send + Sync + 'static> CurrentSettings for F {}
 
-/// `sockets` UDP sockets that share one address, and a TCP listener on it. Port 0 takes a free one.
+/// Binds `sockets` UDP sockets and a TCP listener to one address. Port 0 selects a free port.
 ///
 /// # Errors
 /// Names the address, what is wrong with it, and what to do.
 pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
-    // A free TCP port may be taken for UDP: then another is tried.
+    // A port that is free for TCP may be in use for UDP, so several are tried.
     let tries = if address.port() == 0 { 16 } else { 1 };
     let mut last = io::Error::from(io::ErrorKind::AddrInUse);
     for _ in 0..tries {
@@ -79,7 +79,7 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
     Err(io::Error::new(last.kind(), format!("cannot serve DNS on {address}: {last}; {remedy}")))
 }
 
-/// TCP first, without sharing: two agents on one port must collide rather than split the questions between them.
+/// Binds TCP first, whose port cannot be shared: a second agent must fail rather than receive half of the UDP queries.
 fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
     let listener = os::listen_tcp(address)?;
     let address = listener.local_addr()?;
@@ -95,7 +95,7 @@ struct Shared<S, F> {
     source: Arc<S>,
     settings: F,
     fetches: Arc<Semaphore>,
-    /// Apart from the others, which a datacenter that hangs must not crowd out.
+    /// A separate limit, so that an unresponsive datacenter cannot starve local queries.
     remote_fetches: Arc<Semaphore>,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
@@ -118,7 +118,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
     pub fn new(settings: F, source: Arc<S>) -> Self {
         let resolver = Resolver::default();
         let limiter = Limiter::default();
-        let [fetches, remote_fetches] = [(); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
+        let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
+let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX)); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
     }
@@ -129,17 +130,19 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         Handler(Arc::clone(&self.0))
     }
 
-    /// Serves an address until `stop` is ready; then everything there has ended. Needs a tokio runtime with I/O and time.
+    /// Serves the sockets until `stop` completes, then waits for their threads. Needs a tokio runtime with I/O and
+    /// time.
     ///
     /// # Errors
     /// A socket that cannot be set up, or a thread that cannot be started.
     pub async fn serve(
         &self,
-        (udp, tcp): (Vec<UdpSocket>, TcpListener),
+        sockets: (Vec<UdpSocket>, TcpListener),
         admit: impl Admit,
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
-        let (pipe, writer) = io::pipe()?;
+        let (udp, tcp) = sockets;
+let (pipe, writer) = io::pipe()?;
         let stopping = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
@@ -155,9 +158,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
             never = streams::accept(listener, Arc::clone(&self.0), admit) => match never {},
         }
         drop(stopping);
-        let joined =
-            tokio::task::spawn_blocking(move || threads.into_iter().map(std::thread::JoinHandle::join).count());
-        joined.await.map(|_| ()).map_err(io::Error::other)
+        let join_threads = move || for thread in threads { let _ = thread.join(); };
+tokio::task::spawn_blocking(join_threads).await.map_err(io::Error::other)
     }
 }
 
@@ -167,8 +169,8 @@ fn rng() -> SplitMix64 {
 }
 
 impl<S: Source, F: CurrentSettings> Shared<S, F> {
-    /// A place among the questions that wait for the same; `None`: there are too many.
-    fn place(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
+    /// A permit to wait for `needs`; `None` if too many queries already do.
+    fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
         let places = match needs {
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
@@ -192,7 +194,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         };
         let mut rng = rng();
         let draw = &mut |sides| rng.below(sides);
-        // In a block, so that the time counts from the first poll.
+        // In an async block, so that the timer starts at the first poll.
         let timeout = async { tokio::time::sleep(ADDITIONALS_TIME).await };
         let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, draw, out);
         let resolved = tokio::time::timeout(FETCH_TIME, resolving).await;
@@ -200,7 +202,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), draw, out)
         });
         let Err(recursion) = finished else { return };
-        // Slow recursors must not take the places of those that wait for the catalog.
+        // Slow recursors must not use up the permits for fetching from the catalog.
         drop(place);
         match self.recursions.try_acquire() {
             Ok(_place) => self.recurse(&question, recursion, settings, out).await,

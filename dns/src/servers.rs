@@ -9,7 +9,7 @@ use lictor_catalog::query;
 /// Maximum number of servers that are named.
 const NAMED_MAX: usize = 3;
 
-/// SOA in the answer, the servers beside it.
+/// The SOA record, with NS records in the authority section.
 pub(crate) fn authority(ask: &Ask<'_>, rng: &mut impl FnMut(u64) -> u64) -> Answer {
     let (authorities, additionals) = named(ask, rng);
     Answer { answers: vec![ask.soa()], authorities, additionals, ..ask.nothing() }
@@ -20,7 +20,7 @@ pub(crate) fn name_servers(ask: &Ask<'_>, rng: &mut impl FnMut(u64) -> u64) -> A
     Answer { answers, additionals, ..ask.nothing() }
 }
 
-/// Up to three servers at random, and their addresses.
+/// The NS records of up to three random servers, and their glue records.
 fn named(ask: &Ask<'_>, rng: &mut impl FnMut(u64) -> u64) -> (Vec<Record>, Vec<Record>) {
     let ttl = ask.settings.node_ttl();
     let mut servers: Vec<_> = query::instances(ask.store, "consul").collect();

@@ -17,6 +17,7 @@ pub(crate) fn service(ask: &Ask<'_>, name: &str, tag: Option<&str>, rng: &mut im
     let instances = || query::instances(ask.store, name).filter(|instance| port(ask.port, instance).is_some());
     let asked = instances().filter(|instance| tag.is_none_or(|tag| has_tag(instance, tag)));
     let answer = healthy(ask, name, asked, rng);
+    // If a tag `a.b` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
     let is_above = |tag: &str| {
         let mut tags = instances().filter(|instance| is_included(ask.settings, instance));
         tags.any(|instance| instance.service.tags.iter().any(|below| is_below(below, tag)))
@@ -37,7 +38,8 @@ fn is_healthy(settings: &Settings, instance: &Instance) -> bool {
     instance.status() <= if settings.only_passing { Status::Passing } else { Status::Warning }
 }
 
-/// The healthy ones of these instances of a service, or what the settings want if there are none.
+/// Selects the healthy and the retained instances. If there are none, the settings may select all that are not in
+/// maintenance.
 pub(crate) fn choose(
     settings: &Settings,
     name: &str,
@@ -70,6 +72,7 @@ fn healthy(
     }
     let ttl = ttl(ask, name);
     let answer = if arrange(ask, &mut chosen, rng) {
+        // An RNG that always returns 0 preserves the order.
         answer(ask, &mut chosen, ttl, &mut |_| 0)
     } else {
         answer(ask, &mut chosen, ttl, rng)
@@ -87,7 +90,7 @@ fn ttl(ask: &Ask<'_>, service: &str) -> u32 {
     ttl.min(ask.settings.ages.of(service, query::service_index(ask.store, service), ask.now_unix))
 }
 
-/// Puts instances into the order in which clients should try them; `false`: any will do.
+/// Sorts instances by weight and proximity. Returns `false`, and does nothing, if neither applies.
 fn arrange(ask: &Ask<'_>, instances: &mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> bool {
     let near = &ask.settings.near;
     if *near == Near::Any && !order::are_weighted(instances) {
@@ -136,13 +139,13 @@ pub(crate) fn port(name: Option<&str>, instance: &Instance) -> Option<u16> {
     instance.service.extension.ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
 }
 
-/// Consul compares tags case-blind, as DNS names are.
+/// Tags are compared case-insensitively, as in Consul.
 pub(crate) fn has_tag(instance: &Instance, tag: &str) -> bool {
     instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
-/// Takes a random instance out of `rest`: a shuffle that stops when the answer is full. If `rng` always returns 0, the
-/// order stays.
+/// Takes a random instance out of `rest`: one step of a Fisher-Yates shuffle, which can so stop when the answer is
+/// full. If `rng` always returns 0, the order is preserved.
 pub(crate) fn draw<'l>(rest: &mut &'l mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> Option<&'l Instance> {
     let all = std::mem::take(rest);
     let chosen = if all.len() > 1 { usize::try_from(rng(all.len() as u64)).unwrap_or(0) } else { 0 };
@@ -154,10 +157,11 @@ pub(crate) fn draw<'l>(rest: &mut &'l mut [Instance], rng: &mut impl FnMut(u64) 
     Some(first)
 }
 
-/// Where an instance is reached.
+/// The address of an instance.
 enum Reach<'a> {
-    /// Where its node is: it has no address of its own.
+    /// The address that its node's name resolves to.
     Node(IpAddr),
+    /// Any other IP address.
     Own(IpAddr),
     Host(&'a str),
     Nowhere,
@@ -184,7 +188,8 @@ fn reach<'a>(ask: &Ask<'_>, instance: &'a Instance) -> Reach<'a> {
     }
 }
 
-/// A and AAAA: each address once. A CNAME may not stand beside other records, so it is given only when there are none.
+/// A and AAAA records, without duplicates. A CNAME must be the only record of its name, so it is used only if no
+/// instance has an IP address.
 fn by_address(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl FnMut(u64) -> u64) -> Answer {
     let limit = match ask.settings.a_record_limit {
         0 => ask.room.answers_max,
@@ -213,7 +218,7 @@ fn by_address(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut imp
     answer
 }
 
-/// SRV, each with the addresses of its target and the metadata of its node beside it.
+/// SRV records, with the addresses of their targets and the metadata of their nodes in the additional section.
 fn by_name(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl FnMut(u64) -> u64) -> Answer {
     let mut answer = ask.nothing();
     let mut given = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! What fits: a reply is cut to the size that its transport and its client can take, at record boundaries, by Consul's rules.
+//! Truncates a reply to the size that its transport and its client accept, at record boundaries and by Consul's rules.
 
 use crate::answer::Room;
 use crate::message::Transport;
@@ -8,7 +8,7 @@ use hickory_proto::op::{Edns, Message};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use std::collections::HashMap;
 
-/// What a client without EDNS takes (RFC 1035 §4.2.1).
+/// Maximum size of a datagram for a client without EDNS (RFC 1035 §4.2.1).
 const UDP_PLAIN: usize = 512;
 /// The largest datagram that Consul sends, whatever the client claims.
 const UDP_MAX: usize = 65467;
@@ -25,19 +25,19 @@ pub(crate) struct Fit {
     pub(crate) room: Room,
     answers_max: usize,
     size_max: usize,
-    /// The size without compression counts, which is safer for old clients.
+    /// Whether the limit applies to the uncompressed size, which is safer for old clients.
     plain: bool,
-    /// What was cut off can be asked for over TCP.
+    /// Whether the client can retry over TCP to get the rest.
     more_by_tcp: bool,
-    /// A reply over UDP has the TC bit whenever answers were cut off, not only when none is left.
+    /// Whether the TC bit is set whenever answers were dropped, and not only when none is left.
     tells: bool,
     compress: bool,
 }
 
 impl Fit {
-    /// `answer_max`: what the client may get, if that is limited.
+    /// `answer_max` is the rate limiter's bound on the size in bytes.
     pub(crate) fn new(
-        (transport, answer_max): (Transport, Option<usize>),
+        transport: Transport, answer_max: Option<usize>,
         edns: Option<&Edns>,
         kind: RecordType,
         settings: &Settings,
@@ -66,13 +66,14 @@ impl Fit {
         if self.plain { size.plain } else { size.sent }
     }
 
-    /// Writes as much of `reply` as fits into `out`. Metadata goes before answers do, and the last answer goes only when it does
-    /// not fit by itself: then the client asks again over TCP.
+    /// Writes as much of `reply` as fits into `out`. Metadata is dropped before answers. The last answer is dropped
+    /// only if it does not fit alone; the client then retries over TCP.
     pub(crate) fn write(&self, mut reply: Message, out: &mut Vec<u8>) {
         let all = reply.answers.len();
         if all > self.answers_max {
             cut(&mut reply, self.answers_max);
         }
+        // Each step drops more than the one before.
         let measures: [fn(&mut Message, &Self); 5] = [
             |_, _| {},
             |reply, _| reply.additionals.retain(|record| !is_metadata(record)),
@@ -86,7 +87,7 @@ impl Fit {
         ];
         for measure in measures {
             measure(&mut reply, self);
-            // Some answers are as useful as all of them to most clients; none at all would mean that there is no such
+            // Most clients need only some of the answers. An empty section without TC would mean that there is no such
             // record.
             let cut_off = reply.answers.len() < all;
             reply.metadata.truncation = cut_off && self.more_by_tcp && (self.tells || reply.answers.is_empty());
@@ -96,12 +97,12 @@ impl Fit {
         }
     }
 
-    /// How many answers fit, with the records that they need beside them; at least one.
+    /// How many answers fit, together with their additional records; at least one.
     fn most_answers(&self, reply: &Message) -> usize {
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(reply, self.compress, &mut bytes);
         let mut before = self.size(writer.size());
-        let mut room = self.size_max.saturating_sub(before + reply.edns.as_ref().map_or(0, wire::edns_size));
+        let mut space = self.size_max.saturating_sub(before + reply.edns.as_ref().map_or(0, wire::edns_size));
         let mut size_of = |record| {
             writer.record(record);
             let after = self.size(writer.size());
@@ -115,8 +116,7 @@ impl Fit {
             }
         }
         let fits = |size: &&usize| {
-            let left = room.checked_sub(**size);
-            room = left.unwrap_or_default();
+            let left = space.checked_sub(**size); space = left.unwrap_or_default();
             left.is_some()
         };
         sizes.iter().take_while(fits).count().max(1)
@@ -127,7 +127,7 @@ fn is_metadata(record: &Record) -> bool {
     matches!(record.data, RData::TXT(_))
 }
 
-/// Keeps the first answers, and what they need.
+/// Keeps the first `answers` answers and their additional records.
 fn cut(reply: &mut Message, answers: usize) {
     let mut needed = needed_by(reply).into_iter();
     reply.additionals.retain(|_| needed.next().flatten().is_some_and(|answer| answer < answers));

@@ -1,5 +1,5 @@
-//! The bytes of a reply. hickory's encoder compresses only the first 120 names of a message, which would leave half of
-//! a large service out of it; here every name ends with a pointer if the message already contains its end.
+//! Encodes a reply. hickory's encoder compresses only the first 120 names of a message, so half of a large service
+//! would not fit. This one compresses every name whose suffix is already in the message.
 
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message};
 use hickory_proto::rr::{Name, RData, Record};
@@ -11,7 +11,7 @@ pub(crate) const MESSAGE_MAX: usize = u16::MAX as usize;
 /// Pointers have 14 bits (RFC 1035 §4.1.4).
 const POINTER_MAX: usize = 0x3fff;
 const POINTER: u16 = 0xc000;
-/// The position that stands for the end of every name: no name can begin here, in the header.
+/// Stands for the root name. No name can begin at offset 0, which is in the header.
 const ROOT: u16 = 0;
 
 /// How long a message is.
@@ -99,7 +99,7 @@ impl<'m, 'o> Writer<'m, 'o> {
             RData::A(address) => self.out.extend(address.0.octets()),
             RData::AAAA(address) => self.out.extend(address.0.octets()),
             RData::SRV(srv) => {
-                [srv.priority, srv.weight, srv.port].into_iter().for_each(|number| self.number(number));
+                self.number(srv.priority); self.number(srv.weight); self.number(srv.port);
                 // RFC 2782 forbids compressing it.
                 self.name(&srv.target, false);
             }
@@ -114,8 +114,7 @@ impl<'m, 'o> Writer<'m, 'o> {
                 self.name(&soa.mname, true);
                 self.name(&soa.rname, true);
                 self.out.extend(soa.serial.to_be_bytes());
-                let timers = [soa.refresh, soa.retry, soa.expire];
-                timers.into_iter().for_each(|seconds| self.out.extend(seconds.to_be_bytes()));
+                for seconds in [soa.refresh, soa.retry, soa.expire] { self.out.extend(seconds.to_be_bytes()); }
                 self.out.extend(soa.minimum.to_be_bytes());
             }
             RData::TXT(text) => {
@@ -131,8 +130,9 @@ impl<'m, 'o> Writer<'m, 'o> {
         self.out[begin..begin + 2].copy_from_slice(&length.to_be_bytes());
     }
 
-    /// Writes a name, and remembers its position for names with the same end.
+    /// Writes a name, and records the offsets of its suffixes for later names to point to.
     fn name(&mut self, name: &'m Name, may_point: bool) {
+        // Find the longest suffix that is already in the message.
         let mut end = ROOT;
         let mut known = 0;
         let mut spared = 0;
@@ -141,7 +141,7 @@ impl<'m, 'o> Writer<'m, 'o> {
                 let Some(at) = self.names.get(&(end, label)) else { break };
                 end = *at;
                 known += 1;
-                spared = spared + 1 + label.len();
+                spared += 1 + label.len();
             }
         }
         let fresh = name.iter().len() - known;
@@ -154,6 +154,7 @@ impl<'m, 'o> Writer<'m, 'o> {
         }
         if points {
             self.number(POINTER | end);
+            // The suffix and its final zero byte are replaced by a pointer of two bytes.
             self.saved += spared + 1 - 2;
         } else {
             self.out.push(0);

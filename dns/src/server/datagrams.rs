@@ -1,4 +1,4 @@
-//! UDP: each socket has a thread of its own, which takes and sends messages in batches.
+//! UDP: each socket has its own thread, which receives and sends in batches.
 
 use super::recent::Recent;
 use super::{CurrentSettings, Shared, rng};
@@ -18,17 +18,18 @@ use std::time::Duration;
 const QUESTION_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
 const REPLY_KEPT: usize = 4096;
-/// How long a thread waits for its socket alone, which saves a busy one a system call for each batch.
+/// The socket's read timeout. Only after it does a thread poll both the socket and the stop pipe, so that a busy thread
+/// makes no extra system call for each batch. It is also the backoff after an error.
 const LOOK_UP: Duration = Duration::from_millis(200);
 
 /// Tells the threads to end.
 pub(super) struct Stop {
     pub(super) is_set: AtomicBool,
-    /// Its other end is closed then, which wakes the idle ones.
+    /// The write end is closed on stop, which wakes idle threads.
     pub(super) pipe: io::PipeReader,
 }
 
-/// One UDP socket and what answers on it.
+/// The state of the thread that serves one UDP socket.
 pub(super) struct Worker<S, F> {
     socket: Arc<UdpSocket>,
     shared: Arc<Shared<S, F>>,
@@ -39,7 +40,7 @@ pub(super) struct Worker<S, F> {
 }
 
 impl<S: Source, F: CurrentSettings> Worker<S, F> {
-    /// `stop`: when to end.
+    
     pub(super) fn new(
         socket: UdpSocket,
         shared: Arc<Shared<S, F>>,
@@ -54,7 +55,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         self.stop.is_set.load(Ordering::Relaxed)
     }
 
-    /// A timeout or a signal is not an error. After any other error, waits a moment instead of spinning.
+    /// After a timeout or a signal, waits until there is work. After a real error, backs off instead of spinning.
     fn rest_after(&self, error: io::Error) {
         use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
         if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) {
@@ -65,7 +66,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         }
     }
 
-    /// Whether `out` now holds a reply for `peer`.
+    /// Handles one query. Returns whether `out` holds a reply to send now.
     fn answer(&mut self, settings: &Arc<Settings>, message: &[u8], peer: Peer, out: &mut Vec<u8>) -> bool {
         let Some(sender) = peer.address().filter(|sender| sender.port() != 0) else { return false };
         let rng = &mut |sides| self.rng.below(sides);
@@ -81,8 +82,8 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         }
     }
 
-    /// Has the runtime wait for what an answer needs, and send the reply. `true`: too many questions wait already, and `out` says
-    /// so.
+    /// Spawns a task that waits for what the answer needs, and sends the reply. If too many queries wait already,
+    /// writes a reply into `out` instead, and returns `true`.
     fn later(
         &self,
         question: Box<Question>,
@@ -91,7 +92,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         peer: Peer,
         out: &mut Vec<u8>,
     ) -> bool {
-        let Some(place) = self.shared.place(&question, &needs) else {
+        let Some(place) = self.shared.try_permit(&question, &needs) else {
             question.give_up(needs, settings, out);
             return true;
         };

@@ -1,11 +1,11 @@
-//! Keeps answers over UDP from being turned against others: a question can be sent in the name of any address.
+//! Response rate limiting. The source address of a UDP query can be forged, so replies could flood a third party.
 
 use crate::lock;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Mutex;
 
-/// Maximum number of networks whose answers are counted in one second. Further ones have had theirs.
+/// Maximum number of networks that are counted in one second. Further ones are treated as over their limit.
 const NETWORKS_MAX: usize = 65_536;
 /// How many times as large as its question an answer may be.
 const AMPLIFICATION: usize = 10;
@@ -21,9 +21,9 @@ struct Second {
 }
 
 impl Limiter {
-    /// Maximum size of the answer to a question of this size, in bytes; none if `rate`, the number of answers a second for each
-    /// network, is 0. A network that has had them all is answered with what is no larger than its question: who is real asks
-    /// again over TCP.
+    /// Maximum size in bytes of the reply to a query of `question` bytes. `rate` is the number of replies a second for
+    /// each network; 0 means no limit. Above the rate, a reply is no larger than its query, and a real client retries
+    /// over TCP.
     pub(super) fn answer_max(&self, rate: u32, client: IpAddr, question: usize, unix: u32) -> Option<usize> {
         if rate == 0 {
             return None;
@@ -50,7 +50,7 @@ impl Limiter {
     }
 }
 
-/// The first address of a client's /24, or /56 of IPv6: one customer mostly has no more.
+/// The client's /24, or /56 for IPv6, which is what one customer usually has.
 fn network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() & (u32::MAX << 8)).into(),

@@ -1,7 +1,7 @@
-//! Replies that were written a moment ago. They are sent again while nothing has changed, which takes a tenth of the work.
+//! Caches encoded replies for up to a second, while their rows are unchanged. A hit takes a tenth of the work.
 //!
-//! The first random number of an answer chooses its first instance. Here it takes each value in turn, so that *n* replies show
-//! each of *n* instances first once.
+//! The first random number of an answer selects its first instance. The cache gives that number each value in turn, so
+//! that *n* cached replies put each of *n* instances first once.
 
 use crate::message::{self, Asker, Inputs, Outcome, Read};
 use crate::settings::Settings;
@@ -11,20 +11,20 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Maximum number of questions whose replies are kept.
+/// Maximum number of cached queries.
 const QUESTIONS_MAX: usize = 256;
 /// Maximum number of replies to one question.
 const REPLIES_MAX: u64 = 16;
-/// Maximum size of a reply that is kept, in bytes.
+/// Maximum size of a cached reply, in bytes.
 const REPLY_MAX: usize = 1232;
 /// Maximum number of clients that are reported for one question in a second.
 const CLIENTS_MAX: usize = 4;
-/// Length of a message's id, by which alone equal questions differ.
+/// Length of a message's id, which is not part of the cache key.
 const ID: usize = 2;
 /// Length of a message's header.
 const HEADER: usize = 12;
 
-/// The replies of one second, to clients over UDP.
+/// The UDP replies of the current second, by the bytes of their query.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     settings: Option<Arc<Settings>>,
@@ -35,16 +35,16 @@ pub(crate) struct Recent {
 /// The replies to one question: in each, another instance comes first.
 #[derive(Debug)]
 struct Replies {
-    /// What they were made of.
+    /// The rows that they were built from.
     scope: Option<Scope>,
     version: u64,
     written: Vec<Vec<u8>>,
-    /// How many there will be.
+    /// The number of replies to collect before they are reused.
     wanted: usize,
-    /// Which instance came first in the first one.
+    /// The first random number of the first reply.
     begun: u64,
     next: usize,
-    /// Clients that were reported.
+    /// The clients that were reported to [`Source::looked_up`].
     clients: Vec<IpAddr>,
 }
 
@@ -84,6 +84,8 @@ impl Recent {
             Some(known) => Some(known.begun + known.written.len() as u64),
             None => None,
         };
+        // Record the first random number and its bound. While replies are being collected, replace it by the next in
+        // turn.
         let mut drawn = None;
         let mut draw = |sides: u64| match (drawn, first) {
             (None, Some(first)) if sides <= REPLIES_MAX => {
@@ -104,19 +106,19 @@ impl Recent {
             self.replies.remove(question);
             return outcome;
         }
-        // What nothing was drawn for is always the same.
+        // A reply that used no random number has only one variant.
         let (sides, begun) = drawn.unwrap_or((1, 0));
         if matches!(outcome, Outcome::Replied) && sides <= REPLIES_MAX && out.len() <= REPLY_MAX {
             if first.is_some() {
                 self.replies.entry(question.into()).and_modify(|known| known.written.push(out.clone()));
             } else if let Read::Ask(asked) = message::read(message, asker, settings) {
-                self.begin(question, asked.scope(), source, (sides, begun + 1));
+                self.begin(question, asked.scope(), source, sides, begun + 1);
             }
         }
         outcome
     }
 
-    /// Forgets what another second or other settings have made.
+    /// Clears the cache if the second or the settings have changed.
     fn renew(&mut self, settings: &Arc<Settings>, second: u32) {
         let same = self.settings.as_ref().is_some_and(|known| Arc::ptr_eq(known, settings));
         if !same || self.second != second {
@@ -126,8 +128,9 @@ impl Recent {
         }
     }
 
-    /// Keeps the replies to a question from the next one on. That is made of this version or a later one, unlike the last.
-    fn begin<S: Source>(&mut self, question: &[u8], scope: Option<Scope>, source: &S, (sides, begun): (u64, u64)) {
+    /// Starts collecting the replies to a query. The reply just written is not cached: its rows may be older than the
+    /// version that is read here.
+    fn begin<S: Source>(&mut self, question: &[u8], scope: Option<Scope>, source: &S, sides: u64, begun: u64) {
         let Some(version) = version(source, scope.as_ref()) else { return };
         if self.replies.len() < QUESTIONS_MAX || self.replies.contains_key(question) {
             let wanted = usize::try_from(sides).unwrap_or(1);
@@ -137,13 +140,13 @@ impl Recent {
     }
 }
 
-/// The version of the rows behind an answer now; `None`: it must be made anew.
+/// The current version of a scope's rows; `None` if replies from them must not be cached.
 fn version<S: Source>(source: &S, scope: Option<&Scope>) -> Option<u64> {
     let Some(scope) = scope else { return Some(0) };
     source.version(&source.load(scope).ok()??)
 }
 
-/// Whether nothing in a question depends on its client: it has no options of EDNS.
+/// Whether a query has no EDNS options, which would make its reply depend on the client.
 fn is_plain(message: &[u8]) -> bool {
     /// An OPT record without options: the root's name, its type, and a length of 0 at the end.
     const OPT: usize = 11;

@@ -1,4 +1,5 @@
-//! Asks recursors, and keeps what they say for its time, and longer while none of them answers (RFC 8767).
+//! Forwards queries to recursors and caches their replies. Expired replies are served while no recursor responds (RFC
+//! 8767).
 
 pub(super) mod exchange;
 mod failover;
@@ -18,14 +19,14 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-/// Maximum number of replies that are kept, and of records in each of them.
+/// Maximum number of cached replies, and of records in each of them.
 const KEPT_MAX: usize = 4096;
 const RECORDS_MAX: usize = 16;
 /// Maximum size of a cached reply in bytes.
 const SIZE_MAX: usize = 4096;
-/// Maximum number of questions that recursors are asked at the same time.
+/// Maximum number of concurrent queries to recursors.
 const ASKED_MAX: usize = 256;
-/// Maximum time for which a reply is kept, in seconds.
+/// Maximum TTL of a cached reply, in seconds.
 const TTL_MAX: u32 = 86_400;
 /// Maximum time for which an expired reply is used while no recursor answers, in seconds.
 const STALE_MAX: u32 = 86_400;
@@ -33,21 +34,21 @@ const STALE_MAX: u32 = 86_400;
 const STALE_AFTER: Duration = Duration::from_millis(1800);
 /// TTL of an expired reply, in seconds.
 const STALE_TTL: u32 = 30;
-/// Pause before recursors that did not answer are asked the same again, in seconds.
+/// Backoff before an expired reply is refreshed again after a failure, in seconds.
 const RETRY_AFTER: u32 = 30;
-/// Number of questions under way from which on those that have ended are forgotten.
+/// Size of the table of in-flight queries at which finished ones are removed from it.
 const FLIGHTS: usize = 256;
 
-/// What makes two questions the same.
+/// The cache key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     query: Query,
     /// Recursion desired, checking disabled, authentic data, DNSSEC.
     flags: [bool; 4],
-    /// What the client takes over UDP.
+    /// The client's EDNS payload size.
     payload: Option<u16>,
     transport: Transport,
-    /// After a reload, what other recursors said no longer applies.
+    /// Part of the key, so that a reload with other recursors invalidates the cache.
     servers: Vec<SocketAddr>,
 }
 
@@ -63,18 +64,18 @@ impl Key {
     }
 }
 
-/// A reply with its times, in seconds since 1970.
+/// A cached reply. Times are Unix seconds.
 #[derive(Clone, Debug)]
 struct Kept {
     reply: Arc<Message>,
     since: u32,
     until: u32,
-    /// While no recursor answers: when they are asked again.
+    /// After a failed refresh, the time of the next attempt.
     again: u32,
 }
 
 impl Kept {
-    /// The reply as it is now: with what is left of its times.
+    /// The reply with its remaining TTLs.
     fn at(&self, now: u32) -> Message {
         let mut reply = (*self.reply).clone();
         let gone = now.saturating_sub(self.since);
@@ -89,7 +90,7 @@ fn records(reply: &mut Message) -> impl Iterator<Item = &mut Record> {
     reply.answers.iter_mut().chain(&mut reply.authorities).chain(&mut reply.additionals)
 }
 
-/// For how long a reply may be kept.
+/// For how many seconds a reply may be cached.
 fn lifetime(reply: &Message) -> u32 {
     let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
     if reply.metadata.truncation
@@ -112,7 +113,7 @@ type Flight = OnceCell<Option<Arc<Message>>>;
 #[derive(Clone, Debug)]
 pub(super) struct Resolver {
     kept: Arc<Mutex<HashMap<Key, Kept>>>,
-    /// Equal questions wait for one answer. So a name server that asks back here ends the circle.
+    /// Equal queries share one request. This also ends a forwarding loop through a recursor that forwards back to us.
     flights: Arc<Mutex<HashMap<Key, Weak<Flight>>>>,
     slots: Arc<Slots>,
     failover: Arc<Failover>,
@@ -134,7 +135,7 @@ impl Resolver {
         lock(&self.kept)
     }
 
-    /// The reply of the first recursor that has one; `None` if none has. `now`: in seconds since 1970.
+    /// The cached reply, or that of the first recursor that has one. `now` is in Unix seconds.
     pub(super) async fn ask(
         &self,
         message: &Message,
@@ -143,7 +144,7 @@ impl Resolver {
         now: u32,
     ) -> Option<Message> {
         let key = Key::new(message, transport, &settings.servers)?;
-        let last = self.kept().get(&key).filter(|kept| kept.since <= now).cloned();
+        let last = self.kept().get(&key).filter(|cached| cached.since <= now).cloned();
         if let Some(last) = last.as_ref().filter(|last| now < last.until.max(last.again)) {
             return Some(last.at(now));
         }
@@ -161,8 +162,7 @@ impl Resolver {
             Ok(Some(reply)) => return Some(reply),
             result => result.is_err(),
         };
-        if let Some(kept) = self.kept().get_mut(&key).filter(|kept| kept.until.max(kept.again) <= now) {
-            kept.again = now + RETRY_AFTER;
+        if let Some(cached) = self.kept().get_mut(&key).filter(|cached| cached.until.max(cached.again) <= now) { cached.again = now + RETRY_AFTER;
             if is_pending {
                 // A later recursor may still reply. The timeout bounds these tasks by the size of the cache.
                 tokio::spawn(timeout(Duration::from_secs(RETRY_AFTER.into()), refresh));
@@ -249,9 +249,9 @@ impl Resolver {
             return;
         }
         if kept.len() >= KEPT_MAX && !kept.contains_key(&key) {
-            let first = kept.iter().min_by_key(|(other, kept)| (other.servers == key.servers, kept.until));
-            let first = first.map(|(key, _)| key.clone());
-            first.map(|first| kept.remove(&first));
+            // Evict replies of former recursors first, then the one that expires first.
+let victim = kept.iter().min_by_key(|(other, cached)| (other.servers == key.servers, cached.until));
+if let Some(victim) = victim.map(|(key, _)| key.clone()) { kept.remove(&victim); }
         }
         kept.insert(key, Kept { reply: Arc::clone(reply), since: now, until: now + lifetime, again: 0 });
     }

@@ -23,14 +23,14 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Maximum number of clients (BIND allows 150). Further connections are closed at once, so that they cannot use up
 /// the file descriptors of the whole agent.
 pub(crate) const TCP_MAX: usize = 256;
-/// Pause after a connection could not be accepted for lack of file descriptors: some may be released meanwhile.
+/// Backoff after a failed accept, usually for lack of file descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
 /// A client's connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
-/// Makes of an accepted connection what the client speaks on; `None`: it is not served.
+/// Prepares an accepted connection, for example by a TLS handshake. `None` closes it.
 pub trait Admit: Fn(TcpStream) -> <Self as Admit>::Admitted + Clone + Send + 'static {
     type Admitted: Future<Output = Option<Self::Stream>> + Send;
     type Stream: Stream;
@@ -81,9 +81,9 @@ async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: Sock
     let mut question = Vec::new();
     let outbox = Outbox::default();
     loop {
-        // What the client has asked at once is answered at once.
-        let full = outbox.is_full() || !holds_message(stream.buffer());
-        if full && !send(&mut stream, &outbox.take()).await {
+        // The responses to pipelined queries share one write.
+        let must_flush = outbox.is_full() || !holds_message(stream.buffer());
+        if must_flush && !send(&mut stream, &outbox.take()).await {
             return;
         }
         let asked = async {

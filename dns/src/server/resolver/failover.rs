@@ -58,7 +58,7 @@ impl Drop for Attempt {
 }
 
 impl Failover {
-    /// The first response that says that the name exists, or that it does not.
+    /// The first NOERROR or NXDOMAIN response.
     pub(super) async fn query(
         &self,
         request: &Message,
@@ -83,7 +83,7 @@ impl Failover {
                     query.await
                 });
                 let early = timeout(HEAD_START, &mut probe).await;
-                probes.extend(early.is_err().then_some(probe));
+                if early.is_err() { probes.push(probe); }
                 early.ok().and_then(Result::ok).flatten()
             } else {
                 skipped.push(query);
@@ -115,7 +115,8 @@ impl Failover {
     }
 }
 
-/// The response to give while an earlier recursor has not responded: its own, if that still comes in time.
+/// Chooses the response while a preferred recursor has not responded. If `response` is negative, that recursor gets
+/// more time. Otherwise, or after that time, `response` is used with a short TTL.
 async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option<Message>>>) -> Message {
     if response.answers.is_empty()
         && let Some(probe) = probe
@@ -123,7 +124,7 @@ async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option
     {
         return preferred;
     }
-    super::records(&mut response).for_each(|record| record.ttl = record.ttl.min(PROVISIONAL_TTL));
+    for record in super::records(&mut response) { record.ttl = record.ttl.min(PROVISIONAL_TTL); }
     response
 }
 
