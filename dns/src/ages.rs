@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 /// Maximum number of tracked services. Beyond it, all ages start again at 0.
-const KEPT_MAX: usize = 4096;
+const SERVICES_MAX: usize = 4096;
 
 /// For each queried service, the index of its last change and the Unix time at which that index was first seen.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ impl Ages {
             Some((seen, since)) if *seen == changed => return now_unix.saturating_sub(*since),
             Some(known) => *known = (changed, now_unix),
             None => {
-                if known.len() >= KEPT_MAX {
+                if known.len() >= SERVICES_MAX {
                     known.clear();
                 }
                 known.insert(service.to_owned(), (changed, now_unix));

@@ -3,9 +3,9 @@
 //! Stub resolvers do not follow a CNAME, so the response must include its addresses (RFC 1034 §4.3.2). A partial store
 //! covers one name only; the rows of each further name come from the [`Source`].
 
-use crate::answer::{Answer, Ask};
+use crate::answer::{Answer, Context};
 use crate::message::Question;
-use crate::rows::{Key, Loaded, Place};
+use crate::rows::{Key, Loaded, RowSource};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
@@ -25,7 +25,7 @@ pub(crate) struct Alias {
     pub(crate) key: Key,
     pub(crate) ttl: u32,
     /// Number of CNAMEs that lead to it.
-    pub(crate) level: u8,
+    pub(crate) depth: u8,
 }
 
 /// Where the records of an alias belong.
@@ -49,14 +49,15 @@ pub(crate) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(crate) fn new(
         question: &'a Question,
-        store: &Store, place: Place<'_>,
+        store: &Store,
+        row_source: RowSource<'_>,
         settings: &'a Settings,
         now_unix: u32,
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let answer =
-            Ask { place, ..question.context(store, settings, now_unix, &aliases) }.answer(&question.asked, rng);
+        let answer = Context { row_source, ..question.context(store, settings, now_unix, &aliases) }
+            .answer(&question.asked, rng);
         let aliases = locate(aliases.into_inner(), &answer);
         Self { question, settings, now_unix, aliases, answer, stale: question.stale }
     }
@@ -72,8 +73,8 @@ impl<'a> Draft<'a> {
             for (alias, section) in std::mem::take(&mut self.aliases) {
                 match alias.key.load(source, self.settings) {
                     Ok(Loaded::Rows(rows)) => self.resolve(&alias, section, source, Some(rows)),
-Ok(Loaded::UnknownDatacenter) => {}
-Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
+                    Ok(Loaded::UnknownDatacenter) => {}
+                    Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
                 }
             }
         }
@@ -119,7 +120,7 @@ Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
         let context = self.question.context(rows, self.settings, self.now_unix, &nested);
-        let records = Ask { level: alias.level, place: alias.key.place(source, rows), ..context }
+        let records = Context { depth: alias.depth, row_source: alias.key.row_source(source, rows), ..context }
             .follow(&alias.target, alias.ttl);
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));

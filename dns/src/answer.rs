@@ -1,11 +1,11 @@
 //! The answer to a question: a pure function of a store. Independent of the encoding and of its limits.
 
 use crate::alias::Alias;
-use crate::message::Remark;
+use crate::message::ExtendedError;
 use crate::name::{Asked, Subject};
-use crate::rows::{Key, Place};
+use crate::rows::{Key, RowSource};
 use crate::settings::Settings;
-use crate::{node, record, reverse, servers, service};
+use crate::{authority, node, record, reverse, service};
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::net::IpAddr;
 
 /// Maximum number of CNAMEs that are followed in a row, all into our own domain, as Consul does.
-const LEVELS_MAX: u8 = 3;
+const CNAME_DEPTH_MAX: u8 = 3;
 
 /// Maximum number of records that follow a CNAME, for a client without EDNS.
 pub(crate) const FOLLOWED_MAX: usize = 5;
@@ -28,7 +28,7 @@ pub struct Answer {
     pub answers: Vec<Record>,
     pub authorities: Vec<Record>,
     pub additionals: Vec<Record>,
-    pub remark: Option<Remark>,
+    pub remark: Option<ExtendedError>,
 }
 
 impl Answer {
@@ -46,16 +46,18 @@ impl Answer {
 
 /// The limits of a reply, so that no more records are built than can be sent.
 #[derive(Clone, Copy, Debug)]
-pub struct Room {
+pub struct AnswerLimits {
     /// Maximum number of answers: more would be cut off.
     pub answers_max: usize,
     pub edns: bool,
 }
 
+/// The former name of [`AnswerLimits`].
+pub use AnswerLimits as Room;
 /// The inputs of an answer.
-pub(crate) struct Ask<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) store: &'a Store,
-    pub(crate) place: Place<'a>,
+    pub(crate) row_source: RowSource<'a>,
     pub(crate) settings: &'a Settings,
     /// The queried domain. Names in the answer are built under it.
     pub(crate) domain: &'a Name,
@@ -66,10 +68,10 @@ pub(crate) struct Ask<'a> {
     pub(crate) port: Option<&'a str>,
     /// The address of the client.
     pub(crate) source: Option<IpAddr>,
-    pub(crate) room: Room,
+    pub(crate) limits: AnswerLimits,
     pub(crate) now_unix: u32,
     /// Number of CNAMEs that were followed to get here.
-    pub(crate) level: u8,
+    pub(crate) depth: u8,
     /// Collects the names that the answer points to and `store` does not cover.
     pub(crate) aliases: &'a RefCell<Vec<Alias>>,
 }
@@ -80,26 +82,27 @@ pub fn answer(
     store: &Store,
     settings: &Settings,
     question: (&Query, &Asked, Option<IpAddr>),
-    room: Room,
+    limits: AnswerLimits,
     now_unix: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
     let (query, asked, source) = question;
     let aliases = RefCell::default();
-    let ask = Ask::new(store, settings, query, asked, room, now_unix, &aliases);
-    Ask { source, ..ask }.answer(asked, rng)
+    let context = Context::new(store, settings, query, asked, limits, now_unix, &aliases);
+    Context { source, ..context }.answer(asked, rng)
 }
 
 pub(crate) fn is_arpa(name: &Name) -> bool {
     name.iter().next_back().is_some_and(|label| label.eq_ignore_ascii_case(b"arpa"))
 }
 
-impl<'a> Ask<'a> {
+impl<'a> Context<'a> {
     pub(crate) fn new(
         store: &'a Store,
         settings: &'a Settings,
-        query: &'a Query, asked: &Asked,
-        room: Room,
+        query: &'a Query,
+        asked: &Asked,
+        limits: AnswerLimits,
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Self {
@@ -108,14 +111,16 @@ impl<'a> Ask<'a> {
         let kind = query.query_type();
         Self {
             store,
-            place: Place::default(),
+            row_source: RowSource::default(),
             settings,
             domain,
             owner,
             kind,
-            port: None, source: None, room,
+            port: None,
+            source: None,
+            limits,
             now_unix,
-            level: 0,
+            depth: 0,
             aliases,
         }
     }
@@ -125,9 +130,9 @@ impl<'a> Ask<'a> {
             (_, RecordType::AXFR | RecordType::IXFR) => Answer::empty(ResponseCode::NotImp, false),
             (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
             (Subject::Reverse(address), _) => reverse::reverse(self, *address),
-            (Subject::Bad, _) if is_arpa(self.owner) => self.not_found(),
-            (_, RecordType::SOA) => servers::authority(self, rng),
-            (_, RecordType::NS) => servers::name_servers(self, rng),
+            (Subject::Bad, _) if is_arpa(self.owner) => self.nx_domain(),
+            (_, RecordType::SOA) => authority::soa(self, rng),
+            (_, RecordType::NS) => authority::name_servers(self, rng),
             _ => self.look_up(asked, rng),
         }
     }
@@ -138,17 +143,17 @@ impl<'a> Ask<'a> {
             Subject::Address(address) => self.address(*address),
             Subject::Virtual(name) => self.virtual_address(name, asked),
             // The name is in another datacenter, but the rows are not from there: that datacenter is unknown.
-            _ if asked.elsewhere.as_deref() != self.place.asked => self.not_found(),
+            _ if asked.elsewhere.as_deref() != self.row_source.requested => self.nx_domain(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
             Subject::Port { name, tag, port } => {
-                service::service(&Ask { port: Some(port), ..*self }, name, tag.as_deref(), rng)
+                service::service(&Context { port: Some(port), ..*self }, name, tag.as_deref(), rng)
             }
             Subject::Connect(name) => service::endpoints(self, name, Origin::Mesh, rng),
             Subject::Ingress(name) => service::endpoints(self, name, Origin::Ingress, rng),
             Subject::Prepared(name) => service::prepared(self, name, rng),
             Subject::Above => self.no_data(),
-            Subject::Reverse(_) | Subject::Bad | Subject::Outside => self.not_found(),
+            Subject::Reverse(_) | Subject::Bad | Subject::Outside => self.nx_domain(),
         }
     }
 
@@ -157,45 +162,45 @@ impl<'a> Ask<'a> {
         let address = self.store.virtual_address(service).filter(|_| asked.elsewhere.is_none());
         let record =
             |address| record::address_record(self.owner.clone(), self.settings.node_ttl(), IpAddr::V4(address));
-        Answer { answers: address.map(record).into_iter().collect(), ..self.nothing() }
+        Answer { answers: address.map(record).into_iter().collect(), ..self.no_error() }
     }
 
     /// The datacenter that the rows are from.
     pub(crate) fn datacenter(&self) -> &'a str {
-        self.place.provenance.map_or(&self.settings.datacenter, |from| from.datacenter)
+        self.row_source.provenance.map_or(&self.settings.datacenter, |from| from.datacenter)
     }
 
     /// Whether the rows are shown with their WAN addresses.
     pub(crate) fn translates(&self) -> bool {
-        self.place.provenance.is_some_and(|from| from.translate)
+        self.row_source.provenance.is_some_and(|from| from.translate)
     }
 
     /// NXDOMAIN.
-    pub(crate) fn not_found(&self) -> Answer {
+    pub(crate) fn nx_domain(&self) -> Answer {
         Answer { authorities: vec![self.soa()], ..Answer::empty(ResponseCode::NXDomain, true) }
     }
 
     /// NODATA: the name exists, but has no record of the queried type (RFC 2308 §2.2).
     pub(crate) fn no_data(&self) -> Answer {
-        Answer { authorities: vec![self.soa()], ..self.nothing() }
+        Answer { authorities: vec![self.soa()], ..self.no_error() }
     }
 
     /// NOERROR with no record at all.
-    pub(crate) const fn nothing(&self) -> Answer {
+    pub(crate) const fn no_error(&self) -> Answer {
         Answer::empty(ResponseCode::NoError, true)
     }
 
     pub(crate) fn soa(&self) -> Record {
         let soa = self.settings.soa;
-        let under = |label: &[u8]| {
+        let subdomain = |label: &[u8]| {
             let name = Name::new().append_label(label).and_then(|name| name.append_domain(self.domain));
             // If the domain is too long to take another label, use the domain itself.
             name.unwrap_or_else(|_| self.domain.clone())
         };
         let seconds = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
         let data = SOA::new(
-            under(b"ns"),
-            under(b"hostmaster"),
+            subdomain(b"ns"),
+            subdomain(b"hostmaster"),
             self.now_unix,
             seconds(soa.refresh),
             seconds(soa.retry),
@@ -210,9 +215,9 @@ impl<'a> Ask<'a> {
     fn address(&self, address: IpAddr) -> Answer {
         let record = record::address_record(self.owner.clone(), self.settings.node_ttl(), address);
         if record::wants(self.kind, address) {
-            Answer { answers: vec![record], ..self.nothing() }
+            Answer { answers: vec![record], ..self.no_error() }
         } else {
-            Answer { additionals: vec![record], ..self.nothing() }
+            Answer { additionals: vec![record], ..self.no_error() }
         }
     }
 
@@ -227,29 +232,30 @@ impl<'a> Ask<'a> {
     /// Resolves a name in our own domain. If `store` does not cover it, it is added to `aliases` for the caller to
     /// fetch.
     pub(crate) fn follow(&self, target: &Name, ttl: u32) -> Vec<Record> {
-        if self.level >= LEVELS_MAX {
+        if self.depth >= CNAME_DEPTH_MAX {
             return Vec::new();
         }
         let asked = Asked::parse(target, RecordType::ANY, self.settings);
         if matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
             return Vec::new();
         }
-        let is_missing = |key: &Key| key.datacenter.as_deref() != self.place.asked || !self.store.covers(&key.scope);
+        let is_missing =
+            |key: &Key| key.datacenter.as_deref() != self.row_source.requested || !self.store.covers(&key.scope);
         if let Some(key) = asked.key(RecordType::ANY).filter(is_missing) {
-            self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, level: self.level });
+            self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, depth: self.depth });
             return Vec::new();
         }
-        let inner = Ask {
+        let inner = Context {
             domain: asked.domain(self.settings),
             owner: target,
             kind: RecordType::ANY,
             port: None,
-            level: self.level + 1,
+            depth: self.depth + 1,
             ..*self
         };
         let mut records = inner.look_up(&asked, &mut |_| 0).answers;
         records.retain(|record| matches!(record.data, RData::A(_) | RData::AAAA(_) | RData::CNAME(_)));
-        if !self.room.edns {
+        if !self.limits.edns {
             records.truncate(FOLLOWED_MAX);
         }
         for record in &mut records {

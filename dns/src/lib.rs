@@ -1,13 +1,14 @@
 //! DNS for a lictor datacenter: names under `consul.` answered from the catalog, as Consul answers them.
 //!
-//! The way of a question: [`message::read`] decodes it, [`name`] says what it asks for, a [`Source`] gives the part of
-//! the catalog that is needed, [`answer`](answer::answer) makes the answer, [`recursion`] says what other name servers must be asked
-//! for it, and the reply is cut to what the transport carries. All of it is pure but [`Ages`], which remembers when services
-//! changed, and `server`, which opens sockets, starts threads and tasks, and keeps replies.
+//! The path of a query: [`message::read`] decodes it, [`name`] parses its name, a [`Source`] supplies the rows of the
+//! catalog that it needs, [`answer`](answer::answer) builds the answer, [`recursion`] decides what recursors must add,
+//! and the reply is truncated to fit its transport. All of this is pure, except [`Ages`], which tracks when services
+//! changed, and `server`, which has the sockets, threads, tasks and caches.
 
 mod ages;
 mod alias;
 pub mod answer;
+mod authority;
 #[cfg(any(test, feature = "malformed"))]
 #[doc(hidden)]
 pub mod fixture;
@@ -20,7 +21,6 @@ pub mod recursion;
 mod reverse;
 mod rows;
 pub mod server;
-mod servers;
 mod service;
 pub mod settings;
 pub mod source;

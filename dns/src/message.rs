@@ -2,13 +2,13 @@
 //! TCP.
 
 use crate::alias::{Alias, Draft};
-use crate::answer::{Answer, Ask};
+use crate::answer::{Answer, Context};
 use crate::name::{Asked, Subject};
 use crate::recursion::Recursion;
-use crate::rows::{Key, Loaded, Place};
+use crate::rows::{Key, Loaded, RowSource};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
-use crate::trim::Fit;
+use crate::trim::SizeLimits;
 use crate::wire;
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
@@ -37,7 +37,7 @@ pub enum Transport {
 
 /// The client that sent a message, and its transport.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker {
+pub struct Client {
     pub transport: Transport,
     /// Absent where it is not known.
     pub address: Option<IpAddr>,
@@ -45,15 +45,19 @@ pub struct Asker {
     pub answer_max: Option<usize>,
 }
 
-impl From<Transport> for Asker {
+impl From<Transport> for Client {
     fn from(transport: Transport) -> Self {
         Self { transport, address: None, answer_max: None }
     }
 }
 
+/// The former name of [`Client`].
+pub use Client as Asker;
+/// The former name of [`ExtendedError`].
+pub use ExtendedError as Remark;
 /// Extra information about an answer, sent as an Extended DNS Error (RFC 8914).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remark {
+pub enum ExtendedError {
     /// The answer may be out of date, because no server is reachable.
     Stale,
     /// All instances are critical, and are returned anyway.
@@ -62,7 +66,7 @@ pub enum Remark {
     Retained,
 }
 
-impl Remark {
+impl ExtendedError {
     /// The EDNS option: an info code and a text for people.
     fn option(self) -> EdnsOption {
         let (code, text) = match self {
@@ -90,15 +94,15 @@ pub enum Read {
 #[derive(Clone, Debug)]
 pub struct Question {
     /// The header of the question.
-    sent: Metadata,
+    query_header: Metadata,
     /// The header of the reply.
     metadata: Metadata,
     pub(crate) query: Query,
     pub(crate) asked: Asked,
     edns: Option<Edns>,
     /// The query's DNSSEC OK bit.
-    signed: bool,
-    asker: Asker,
+    dnssec_ok: bool,
+    client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
 }
@@ -126,18 +130,18 @@ pub enum Needs {
 /// Answers `message` into `out`, without waiting.
 pub fn respond<S: Source>(
     message: &[u8],
-    asker: impl Into<Asker>,
+    client: impl Into<Client>,
     settings: &Settings,
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    respond_traced(read(message, asker, settings), settings, source, rng, out).0
+    respond_traced(read(message, client, settings), settings, source, rng, out).0
 }
 
 /// Which rows a response depends on.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Inputs {
+pub(crate) enum Dependencies {
     /// At most those of [`Question::scope`].
     OwnScope,
     /// Also those of other names or datacenters.
@@ -151,20 +155,20 @@ pub(crate) fn respond_traced<S: Source>(
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
-) -> (Outcome, Inputs) {
-    let mut inputs = Inputs::OwnScope;
+) -> (Outcome, Dependencies) {
+    let mut dependencies = Dependencies::OwnScope;
     let mut question = match message {
-        Read::Drop => return (Outcome::Dropped, inputs),
+        Read::Drop => return (Outcome::Dropped, dependencies),
         Read::Reply(reply) => {
             wire::write(&reply, true, out);
-            return (Outcome::Replied, inputs);
+            return (Outcome::Replied, dependencies);
         }
         Read::Ask(question) => question,
     };
     let now_unix = source.now_unix();
     let key = question.asked.key(question.query.query_type());
     if key.as_ref().is_some_and(|key| key.datacenter.is_some()) {
-        inputs = Inputs::Aliases;
+        dependencies = Dependencies::Aliases;
     }
     let finished = match key {
         None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
@@ -172,26 +176,26 @@ pub(crate) fn respond_traced<S: Source>(
             Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
             Ok(Loaded::Rows(store)) => {
                 question.report(source, &store);
-                let mut draft = Draft::new(&question, &store, key.place(source, &store), settings, now_unix, rng);
+                let mut draft = Draft::new(&question, &store, key.row_source(source, &store), settings, now_unix, rng);
                 if !draft.is_complete() {
-                    inputs = Inputs::Aliases;
+                    dependencies = Dependencies::Aliases;
                     draft.load(source);
                 }
                 let complete = draft.is_complete();
                 let Draft { answer, stale, .. } = draft;
                 question.stale = stale;
                 if !complete {
-                    return (Outcome::Waits(question, Needs::Part(key.scope)), inputs);
+                    return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
                 }
-                question.conclude(answer, settings, out)
+                question.write_or_recurse(answer, settings, out)
             }
-            Ok(Loaded::Missing) => return (Outcome::Waits(question, Needs::Part(key.scope)), inputs),
+            Ok(Loaded::Missing) => return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies),
             Err(unavailable) => finish(&question, Err(unavailable), settings, now_unix, rng, out),
         },
     };
     match finished {
-        Ok(()) => (Outcome::Replied, inputs),
-        Err(recursion) => (Outcome::Waits(question, Needs::Recursion(recursion)), inputs),
+        Ok(()) => (Outcome::Replied, dependencies),
+        Err(recursion) => (Outcome::Waits(question, Needs::Recursion(recursion)), dependencies),
     }
 }
 
@@ -216,11 +220,11 @@ pub async fn resolve<S: Source>(
     if let Ok(rows) = rows {
         let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
         question.report(source, &rows);
-        let mut draft = Draft::new(question, &rows, key.place(source, &rows), settings, now_unix, rng);
+        let mut draft = Draft::new(question, &rows, key.row_source(source, &rows), settings, now_unix, rng);
         if draft.fetch(source, additionals_timeout).await.is_ok() {
             let Draft { answer, stale, .. } = draft;
             question.stale = stale;
-            return question.conclude(answer, settings, out);
+            return question.write_or_recurse(answer, settings, out);
         }
     }
     finish(question, Err(Unavailable), settings, now_unix, rng, out)
@@ -256,10 +260,10 @@ pub fn finish(
 }
 
 /// Decodes a message. Never panics, and allocates in proportion to the message only.
-pub fn read(message: &[u8], asker: impl Into<Asker>, settings: &Settings) -> Read {
-    match screen(message, || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1)) {
+pub fn read(message: &[u8], client: impl Into<Client>, settings: &Settings) -> Read {
+    match decode_checked(message, || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1)) {
         Ok(Message { metadata, mut queries, edns, .. }) => {
-            interpret(metadata, queries.remove(0), edns.as_ref(), asker.into(), settings)
+            read_decoded(metadata, queries.remove(0), edns.as_ref(), client.into(), settings)
         }
         Err(rejection) => rejection.response(settings).map_or(Read::Drop, Read::Reply),
     }
@@ -277,12 +281,12 @@ pub(crate) enum Rejection {
 impl Rejection {
     pub(crate) fn response(self, settings: &Settings) -> Option<Message> {
         let Self::Error(request, code) = self else { return None };
-        Some(refusal(reply_metadata(&request, settings), code))
+        Some(empty_reply(reply_metadata(&request, settings), code))
     }
 }
 
 /// Runs `decode` only if the message has the header of a plausible query.
-pub(crate) fn screen<T>(message: &[u8], decode: impl FnOnce() -> Option<T>) -> Result<T, Rejection> {
+pub(crate) fn decode_checked<T>(message: &[u8], decode: impl FnOnce() -> Option<T>) -> Result<T, Rejection> {
     let Header { metadata, counts } = Header::from_bytes(message).or(Err(Rejection::Drop))?;
     if metadata.message_type == MessageType::Response {
         return Err(Rejection::Drop);
@@ -290,34 +294,43 @@ pub(crate) fn screen<T>(message: &[u8], decode: impl FnOnce() -> Option<T>) -> R
     if metadata.op_code != OpCode::Query {
         return Err(Rejection::Error(metadata, ResponseCode::NotImp));
     }
-    let decoded = if is_plausible(counts, message.len()) { decode() } else { None };
+    let decoded = if counts_fit(counts, message.len()) { decode() } else { None };
     decoded.ok_or(Rejection::Error(metadata, ResponseCode::FormErr))
 }
 
 /// Negotiates EDNS and parses the name of a decoded query.
-pub(crate) fn interpret(
-    sent: Metadata,
+pub(crate) fn read_decoded(
+    query_header: Metadata,
     query: Query,
     edns: Option<&Edns>,
-    mut asker: Asker,
+    mut client: Client,
     settings: &Settings,
 ) -> Read {
-    let metadata = reply_metadata(&sent, settings);
-    let echoed = edns.map(|edns| echo(edns, &mut asker, settings));
-    let signed = edns.is_some_and(|edns| edns.flags().dnssec_ok);
+    let metadata = reply_metadata(&query_header, settings);
+    let edns_of_reply = edns.map(|edns| reply_edns(edns, &mut client, settings));
+    let dnssec_ok = edns.is_some_and(|edns| edns.flags().dnssec_ok);
     if edns.is_some_and(|edns| edns.version() > 0) {
-        let mut reply = refusal(metadata, ResponseCode::BADVERS);
+        let mut reply = empty_reply(metadata, ResponseCode::BADVERS);
         reply.queries = vec![query];
-        reply.edns = echoed;
+        reply.edns = edns_of_reply;
         return Read::Reply(reply);
     }
     let asked = Asked::parse(query.name(), query.query_type(), settings);
-    Read::Ask(Box::new(Question { sent, metadata, query, asked, edns: echoed, signed, asker, stale: false }))
+    Read::Ask(Box::new(Question {
+        query_header,
+        metadata,
+        query,
+        asked,
+        edns: edns_of_reply,
+        dnssec_ok,
+        client,
+        stale: false,
+    }))
 }
 
 /// Whether a message of this size can hold as many entries as its header claims: the decoder reserves memory for all of
 /// them.
-const fn is_plausible(counts: HeaderCounts, size: usize) -> bool {
+const fn counts_fit(counts: HeaderCounts, size: usize) -> bool {
     let records = counts.answers as usize + counts.authorities as usize + counts.additionals as usize;
     12 + counts.queries as usize * QUESTION_MIN + records * RECORD_MIN <= size
 }
@@ -331,7 +344,7 @@ fn reply_metadata(query: &Metadata, settings: &Settings) -> Metadata {
 }
 
 /// A reply that holds nothing but its header.
-fn refusal(metadata: Metadata, code: ResponseCode) -> Message {
+fn empty_reply(metadata: Metadata, code: ResponseCode) -> Message {
     let mut reply = Message::new(metadata.id, MessageType::Response, metadata.op_code);
     reply.metadata = metadata;
     reply.metadata.response_code = code;
@@ -341,28 +354,28 @@ fn refusal(metadata: Metadata, code: ResponseCode) -> Message {
 /// Builds the reply's OPT record: the client's payload size, its subnet with scope 0 (the answer is valid for all
 /// clients), and the NSID and cookie if it sent those options. A valid server cookie proves the client's address, and
 /// so lifts the limit on the reply's size.
-fn echo(asked: &Edns, asker: &mut Asker, settings: &Settings) -> Edns {
+fn reply_edns(request: &Edns, client: &mut Client, settings: &Settings) -> Edns {
     let mut edns = Edns::new();
-    edns.set_max_payload(asked.max_payload());
+    edns.set_max_payload(request.max_payload());
     let options = edns.options_mut();
-    if let Some(EdnsOption::Subnet(subnet)) = asked.option(EdnsCode::Subnet) {
+    if let Some(EdnsOption::Subnet(subnet)) = request.option(EdnsCode::Subnet) {
         let mut subnet = *subnet;
         subnet.set_scope_prefix(0);
         options.insert(EdnsOption::Subnet(subnet));
     }
-    if asked.option(EdnsCode::NSID).is_some()
+    if request.option(EdnsCode::NSID).is_some()
         && let Ok(name) = NSIDPayload::new(settings.node.as_bytes())
     {
         options.insert(EdnsOption::NSID(name));
     }
-    let cookie = asked.options().as_ref().iter().find_map(|(_, option)| match option {
+    let cookie = request.options().as_ref().iter().find_map(|(_, option)| match option {
         EdnsOption::Unknown(COOKIE, cookie) => cookie.split_first_chunk::<CLIENT_COOKIE>(),
         _ => None,
     });
     if let Some((cookie, returned)) = cookie {
-        let server_cookie = settings.cookies.hash_one((cookie, asker.address)).to_be_bytes();
+        let server_cookie = settings.cookies.hash_one((cookie, client.address)).to_be_bytes();
         if returned == server_cookie {
-            asker.answer_max = None;
+            client.answer_max = None;
         }
         options.insert(EdnsOption::Unknown(COOKIE, [*cookie, server_cookie].concat()));
     }
@@ -370,7 +383,7 @@ fn echo(asked: &Edns, asker: &mut Asker, settings: &Settings) -> Edns {
 }
 
 /// Limits the scope of the answer to the client's subnet: for other clients, another instance may be nearer.
-fn narrow(edns: &mut Edns) {
+fn scope_to_subnet(edns: &mut Edns) {
     if let Some(EdnsOption::Subnet(subnet)) = edns.option(EdnsCode::Subnet) {
         let mut subnet = *subnet;
         subnet.set_scope_prefix(subnet.source_prefix());
@@ -383,10 +396,10 @@ impl Question {
     /// Records whether the rows are stale. If the queried service has instances, reports the lookup to the source.
     fn report<S: Source>(&mut self, source: &S, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
-        if let (Some(client), Some(Scope::Service(name) | Scope::Connect(name))) = (self.asker.address, self.scope())
+        if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) = (self.client.address, self.scope())
             && query::instances(store, &name).next().is_some()
         {
-            source.looked_up(client, &name);
+            source.looked_up(address, &name);
         }
     }
 
@@ -409,8 +422,8 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        let draft = Draft::new(self, store, Place::default(), settings, now_unix, rng);
-        self.conclude(draft.answer, settings, out)
+        let draft = Draft::new(self, store, RowSource::default(), settings, now_unix, rng);
+        self.write_or_recurse(draft.answer, settings, out)
     }
 
     /// The inputs for answering from `store`.
@@ -420,27 +433,27 @@ impl Question {
         settings: &'a Settings,
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
-    ) -> Ask<'a> {
-        let room = self.fit(settings).room;
-        let ask = Ask::new(store, settings, &self.query, &self.asked, room, now_unix, aliases);
-        Ask { source: self.source(), ..ask }
+    ) -> Context<'a> {
+        let limits = self.size_limits(settings).limits;
+        let context = Context::new(store, settings, &self.query, &self.asked, limits, now_unix, aliases);
+        Context { source: self.client_address(), ..context }
     }
 
     /// Writes an answer, unless recursors must be asked first.
-    fn conclude(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
+    fn write_or_recurse(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
         let answer = Recursion::of(answer, self.query.name(), &self.asked, settings)?;
         self.write(answer, settings, out);
         Ok(())
     }
 
-    fn fit(&self, settings: &Settings) -> Fit {
-        let Asker { transport, answer_max, .. } = self.asker;
-        Fit::new(transport, answer_max, self.edns.as_ref(), self.query.query_type(), settings)
+    fn size_limits(&self, settings: &Settings) -> SizeLimits {
+        let Client { transport, answer_max, .. } = self.client;
+        SizeLimits::new(transport, answer_max, self.edns.as_ref(), self.query.query_type(), settings)
     }
 
     /// Writes an answer, truncated to the size that the client accepts.
     fn write(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) {
-        self.fit(settings).write(self.reply(answer), out);
+        self.size_limits(settings).write(self.reply(answer), out);
     }
 
     /// Writes an answer, together with the records that recursors have returned for the host names in it.
@@ -460,16 +473,16 @@ impl Question {
     /// The query to forward to recursors, and the transport to use.
     pub fn to_recursors(&self) -> (Message, Transport) {
         let mut message = Message::query();
-        message.metadata.recursion_desired = self.sent.recursion_desired;
-        message.metadata.checking_disabled = self.sent.checking_disabled;
-        message.metadata.authentic_data = self.sent.authentic_data;
+        message.metadata.recursion_desired = self.query_header.recursion_desired;
+        message.metadata.checking_disabled = self.query_header.checking_disabled;
+        message.metadata.authentic_data = self.query_header.authentic_data;
         message.add_query(self.query.clone());
         if let Some(edns) = &self.edns {
             let mut own = Edns::new();
-            own.set_max_payload(edns.max_payload()).set_dnssec_ok(self.signed);
+            own.set_max_payload(edns.max_payload()).set_dnssec_ok(self.dnssec_ok);
             message.set_edns(own);
         }
-        (message, self.asker.transport)
+        (message, self.client.transport)
     }
 
     /// Relays the reply of a recursor, or writes SERVFAIL if there is none.
@@ -478,14 +491,16 @@ impl Question {
         reply.metadata.id = self.metadata.id;
         reply.queries = vec![self.query.clone()];
         reply.edns = self.edns.clone().map(|mut edns| {
-            if let Some(theirs) = &reply.edns {
-                edns.set_max_payload(theirs.max_payload()).set_dnssec_ok(theirs.flags().dnssec_ok);
+            if let Some(upstream) = &reply.edns {
+                edns.set_max_payload(upstream.max_payload()).set_dnssec_ok(upstream.flags().dnssec_ok);
             }
             edns
         });
-        if !self.fit(settings).takes(wire::write(&reply, true, out)) {
+        if !self.size_limits(settings).accepts(wire::write(&reply, true, out)) {
             // The client asks again over TCP.
-            reply.answers.clear(); reply.authorities.clear(); reply.additionals.clear();
+            reply.answers.clear();
+            reply.authorities.clear();
+            reply.additionals.clear();
             reply.metadata.truncation = true;
             wire::write(&reply, true, out);
         }
@@ -501,22 +516,22 @@ impl Question {
     }
 
     /// The address of the client; a resolver may name the client on whose behalf it asks (RFC 7871).
-    fn source(&self) -> Option<IpAddr> {
+    fn client_address(&self) -> Option<IpAddr> {
         match self.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet)) {
             Some(EdnsOption::Subnet(subnet)) => Some(subnet.addr()),
-            _ => self.asker.address,
+            _ => self.client.address,
         }
     }
 
     /// Writes SERVFAIL: neither the catalog nor a recursor can be asked.
     pub fn fail(&self, settings: &Settings, out: &mut Vec<u8>) {
-        let ours = self.asked.subject != Subject::Outside;
-        let reply = self.reply(Answer::empty(ResponseCode::ServFail, ours));
+        let authoritative = self.asked.subject != Subject::Outside;
+        let reply = self.reply(Answer::empty(ResponseCode::ServFail, authoritative));
         wire::write(&reply, !settings.disable_compression, out);
     }
 
     fn reply(&self, answer: Answer) -> Message {
-        let mut reply = refusal(self.metadata, answer.code);
+        let mut reply = empty_reply(self.metadata, answer.code);
         reply.metadata.authoritative = answer.authoritative;
         reply.queries.push(self.query.clone());
         reply.answers = answer.answers;
@@ -525,10 +540,10 @@ impl Question {
         reply.edns.clone_from(&self.edns);
         if let Some(edns) = &mut reply.edns {
             if answer.code == ResponseCode::NoError && matches!(self.asked.subject, Subject::Prepared(_)) {
-                narrow(edns);
+                scope_to_subnet(edns);
             }
             if self.stale {
-                edns.options_mut().insert(Remark::Stale.option());
+                edns.options_mut().insert(ExtendedError::Stale.option());
             }
             if let Some(remark) = answer.remark {
                 edns.options_mut().insert(remark.option());

@@ -28,14 +28,14 @@ impl Recursion {
         if !settings.recursors.are_set() {
             return Ok(answer);
         }
-        let theirs = match asked.subject {
+        let is_external = match asked.subject {
             Subject::Outside => answer.code == ResponseCode::Refused,
             Subject::Reverse(_) => answer.code == ResponseCode::NXDomain,
             // Such as `home.arpa`, and the zones above reverse names.
             Subject::Bad => is_arpa(name),
             _ => false,
         };
-        if theirs {
+        if is_external {
             return Err(Self::Question);
         }
         let mut hosts: Vec<Name> = Vec::new();
@@ -61,7 +61,9 @@ impl Answer {
         let Some(pointer) = self.answers.iter().chain(&self.additionals).find(names) else { return };
         if !matches!(asked.subject, Subject::Node(_)) {
             let ttl = pointer.ttl;
-            for record in &mut found { record.ttl = ttl; }
+            for record in &mut found {
+                record.ttl = ttl;
+            }
         }
         let in_answer = matches!(pointer.data, RData::CNAME(_)) && self.answers.iter().any(|record| names(&record));
         if in_answer { self.answers.extend(found) } else { self.additionals.extend(found) }

@@ -16,9 +16,9 @@ pub(crate) struct Key {
 
 /// Which datacenter a store's rows belong to.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Place<'a> {
+pub(crate) struct RowSource<'a> {
     /// The datacenter that the query named, if it is not the local one.
-    pub(crate) asked: Option<&'a str>,
+    pub(crate) requested: Option<&'a str>,
     /// The datacenter that the rows came from, if it is not the local one. After a failover, it was not the one named.
     pub(crate) provenance: Option<Provenance<'a>>,
 }
@@ -33,8 +33,8 @@ pub(crate) enum Loaded<T> {
 }
 
 impl Key {
-    pub(crate) fn place<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> Place<'a> {
-        Place { asked: self.datacenter.as_deref(), provenance: source.provenance(rows) }
+    pub(crate) fn row_source<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> RowSource<'a> {
+        RowSource { requested: self.datacenter.as_deref(), provenance: source.provenance(rows) }
     }
 
     fn execution(&self) -> Option<Execution> {
@@ -69,8 +69,12 @@ impl Key {
             Err(NoDatacenter) => own.map_or(Loaded::UnknownDatacenter, Loaded::Rows),
         })
     }
-/// Waits for the rows. `None` if the datacenter does not exist.
-    pub(crate) async fn fetch<S: Source>(&self, source: &S, settings: &Settings) -> Result<Option<S::Held>, Unavailable> {
+    /// Waits for the rows. `None` if the datacenter does not exist.
+    pub(crate) async fn fetch<S: Source>(
+        &self,
+        source: &S,
+        settings: &Settings,
+    ) -> Result<Option<S::Held>, Unavailable> {
         match self.load(source, settings)? {
             Loaded::Rows(rows) => return Ok(Some(rows)),
             Loaded::UnknownDatacenter => return Ok(None),

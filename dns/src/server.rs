@@ -3,31 +3,31 @@
 //!
 //! Over TCP and TLS, hickory-server decodes each query into its `Request`, and [`Handler`] answers it.
 
-mod datagrams;
 mod handler;
 mod limiter;
+mod udp;
 
 mod outbox;
-mod recent;
+mod reply_cache;
 mod resolver;
-mod streams;
+mod tcp;
 
 pub use handler::Handler;
 #[cfg(feature = "malformed")]
 pub use resolver::exchange::relayed;
 #[cfg(test)]
-pub(crate) use streams::TCP_MAX;
-pub use streams::{Admit, Stream};
+pub(crate) use tcp::TCP_MAX;
+pub use tcp::{Admit, Stream};
 
 use crate::message::{self, Needs, Question};
 use crate::os;
 use crate::recursion::Recursion;
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
-use datagrams::{Stop, Worker};
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
+use udp::{Stop, Worker};
 
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
@@ -44,9 +44,9 @@ const FETCHES_MAX: usize = 1024;
 /// Maximum number of questions that wait for recursors. Further ones are answered with SERVFAIL.
 const RECURSIONS_MAX: usize = 1024;
 /// Timeout for fetching rows of the catalog. Stub resolvers give up after this long.
-const FETCH_TIME: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the addresses of SRV targets, without which an answer is still of use.
-const ADDITIONALS_TIME: Duration = Duration::from_millis(500);
+const ADDITIONALS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the current settings, so that a reload applies to the next question.
 pub trait CurrentSettings: Fn() -> Arc<Settings> + Send + Sync + 'static {}
@@ -59,14 +59,14 @@ impl<F: Fn() -> Arc<Settings> + Send + Sync + 'static> CurrentSettings for F {}
 pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
     // A port that is free for TCP may be in use for UDP, so several are tried.
     let tries = if address.port() == 0 { 16 } else { 1 };
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for _ in 0..tries {
         match bind_once(address, sockets) {
             Ok(bound) => return Ok(bound),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    let remedy = match last.kind() {
+    let remedy = match last_error.kind() {
         io::ErrorKind::AddrInUse => {
             "another DNS server (perhaps another agent) holds the port: stop it, or set `ports.dns` or `addresses.dns`"
         }
@@ -76,7 +76,7 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
         }
         _ => "set `ports.dns` or `addresses.dns` to an address that can be bound",
     };
-    Err(io::Error::new(last.kind(), format!("cannot serve DNS on {address}: {last}; {remedy}")))
+    Err(io::Error::new(last_error.kind(), format!("cannot serve DNS on {address}: {last_error}; {remedy}")))
 }
 
 /// Binds TCP first, whose port cannot be shared: a second agent must fail rather than receive half of the UDP queries.
@@ -119,7 +119,7 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let resolver = Resolver::default();
         let limiter = Limiter::default();
         let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
-let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX)); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
+        let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
     }
@@ -142,24 +142,28 @@ let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX)); 2].map(|()| Arc::new
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
         let (udp, tcp) = sockets;
-let (pipe, writer) = io::pipe()?;
-        let stopping = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
+        let (pipe, writer) = io::pipe()?;
+        let stop_guard = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
         let runtime = tokio::runtime::Handle::current();
         let mut threads = Vec::with_capacity(udp.len());
         for socket in udp {
-            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.stop))?;
+            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stop_guard.stop))?;
             let thread = std::thread::Builder::new().name("dns".to_owned());
             threads.push(thread.spawn(move || worker.run())?);
         }
         tokio::select! {
             () = stop => {}
-            never = streams::accept(listener, Arc::clone(&self.0), admit) => match never {},
+            never = tcp::accept(listener, Arc::clone(&self.0), admit) => match never {},
         }
-        drop(stopping);
-        let join_threads = move || for thread in threads { let _ = thread.join(); };
-tokio::task::spawn_blocking(join_threads).await.map_err(io::Error::other)
+        drop(stop_guard);
+        let join_threads = move || {
+            for thread in threads {
+                let _ = thread.join();
+            }
+        };
+        tokio::task::spawn_blocking(join_threads).await.map_err(io::Error::other)
     }
 }
 
@@ -171,12 +175,12 @@ fn rng() -> SplitMix64 {
 impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A permit to wait for `needs`; `None` if too many queries already do.
     fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
-        let places = match needs {
+        let permits = match needs {
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,
         };
-        Arc::clone(places).try_acquire_owned().ok()
+        Arc::clone(permits).try_acquire_owned().ok()
     }
 
     /// Waits for what an answer needs, and writes the reply.
@@ -184,7 +188,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         &self,
         mut question: Box<Question>,
         needs: Needs,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         settings: &Settings,
         out: &mut Vec<u8>,
     ) {
@@ -193,19 +197,19 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             Needs::Part(scope) => scope,
         };
         let mut rng = rng();
-        let draw = &mut |sides| rng.below(sides);
+        let random = &mut |bound| rng.below(bound);
         // In an async block, so that the timer starts at the first poll.
-        let timeout = async { tokio::time::sleep(ADDITIONALS_TIME).await };
-        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, draw, out);
-        let resolved = tokio::time::timeout(FETCH_TIME, resolving).await;
+        let timeout = async { tokio::time::sleep(ADDITIONALS_TIMEOUT).await };
+        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, random, out);
+        let resolved = tokio::time::timeout(FETCH_TIMEOUT, resolving).await;
         let finished = resolved.unwrap_or_else(|_| {
-            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), draw, out)
+            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), random, out)
         });
         let Err(recursion) = finished else { return };
         // Slow recursors must not use up the permits for fetching from the catalog.
-        drop(place);
+        drop(permit);
         match self.recursions.try_acquire() {
-            Ok(_place) => self.recurse(&question, recursion, settings, out).await,
+            Ok(_permit) => self.recurse(&question, recursion, settings, out).await,
             Err(_) => question.give_up(Needs::Recursion(recursion), settings, out),
         }
     }
@@ -217,7 +221,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         match recursion {
             Recursion::Question => {
                 let (message, transport) = question.to_recursors();
-                let reply = self.resolver.ask(&message, transport, recursors, now).await;
+                let reply = self.resolver.query(&message, transport, recursors, now).await;
                 question.pass_on(reply, settings, out);
             }
             Recursion::Hosts(answer, hosts) => {

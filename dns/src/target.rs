@@ -47,8 +47,8 @@ impl Target {
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let port = |instance: &Instance| service::port(self.port.as_deref(), instance);
         let has_tag = |instance: &Instance| self.tag.as_ref().is_none_or(|tag| service::has_tag(instance, tag));
-        let asked = instances.filter(|instance| port(instance).is_some() && has_tag(instance));
-        let (chosen, _) = service::choose(settings, &self.service, asked);
+        let candidates = instances.filter(|instance| port(instance).is_some() && has_tag(instance));
+        let (chosen, _) = service::choose(settings, &self.service, candidates);
         chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Truncates a reply to the size that its transport and its client accept, at record boundaries and by Consul's rules.
 
-use crate::answer::Room;
+use crate::answer::AnswerLimits;
 use crate::message::Transport;
 use crate::settings::Settings;
 use crate::wire::{self, MESSAGE_MAX, Size, Writer};
@@ -21,76 +21,86 @@ const SRV_MIN: usize = 30;
 
 /// The limits of one reply.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fit {
-    pub(crate) room: Room,
+pub(crate) struct SizeLimits {
+    pub(crate) limits: AnswerLimits,
     answers_max: usize,
     size_max: usize,
     /// Whether the limit applies to the uncompressed size, which is safer for old clients.
-    plain: bool,
+    uncompressed: bool,
     /// Whether the client can retry over TCP to get the rest.
-    more_by_tcp: bool,
+    can_retry_by_tcp: bool,
     /// Whether the TC bit is set whenever answers were dropped, and not only when none is left.
-    tells: bool,
+    always_set_tc: bool,
     compress: bool,
 }
 
-impl Fit {
+impl SizeLimits {
     /// `answer_max` is the rate limiter's bound on the size in bytes.
     pub(crate) fn new(
-        transport: Transport, answer_max: Option<usize>,
+        transport: Transport,
+        answer_max: Option<usize>,
         edns: Option<&Edns>,
         kind: RecordType,
         settings: &Settings,
     ) -> Self {
         let udp = transport == Transport::Udp;
-        let taken = edns.map_or(UDP_PLAIN, |edns| usize::from(edns.max_payload())).clamp(UDP_PLAIN, UDP_MAX);
-        let plain = udp && taken == UDP_PLAIN;
-        let size_max = answer_max.unwrap_or(MESSAGE_MAX).min(if udp { taken } else { MESSAGE_MAX });
-        let answers_max = if plain {
+        let payload_max = edns.map_or(UDP_PLAIN, |edns| usize::from(edns.max_payload())).clamp(UDP_PLAIN, UDP_MAX);
+        let is_plain_udp = udp && payload_max == UDP_PLAIN;
+        let size_max = answer_max.unwrap_or(MESSAGE_MAX).min(if udp { payload_max } else { MESSAGE_MAX });
+        let answers_max = if is_plain_udp {
             settings.udp_answer_limit.clamp(1, UDP_PLAIN_ANSWERS)
         } else {
             size_max / if kind == RecordType::SRV { SRV_MIN } else { ANSWER_MIN }
         };
         // One more than may be sent is enough to know that something was cut off.
-        let room = Room { answers_max: answers_max + 1, edns: edns.is_some() };
+        let limits = AnswerLimits { answers_max: answers_max + 1, edns: edns.is_some() };
         let compress = !settings.disable_compression;
-        Self { room, answers_max, size_max, plain, more_by_tcp: udp, tells: settings.enable_truncate, compress }
+        Self {
+            limits,
+            answers_max,
+            size_max,
+            uncompressed: is_plain_udp,
+            can_retry_by_tcp: udp,
+            always_set_tc: settings.enable_truncate,
+            compress,
+        }
     }
 
     /// Whether the client takes a message of this size.
-    pub(crate) const fn takes(&self, size: Size) -> bool {
+    pub(crate) const fn accepts(&self, size: Size) -> bool {
         size.sent <= self.size_max
     }
 
     const fn size(&self, size: Size) -> usize {
-        if self.plain { size.plain } else { size.sent }
+        if self.uncompressed { size.uncompressed } else { size.sent }
     }
 
     /// Writes as much of `reply` as fits into `out`. Metadata is dropped before answers. The last answer is dropped
     /// only if it does not fit alone; the client then retries over TCP.
     pub(crate) fn write(&self, mut reply: Message, out: &mut Vec<u8>) {
-        let all = reply.answers.len();
-        if all > self.answers_max {
-            cut(&mut reply, self.answers_max);
+        let total = reply.answers.len();
+        if total > self.answers_max {
+            truncate(&mut reply, self.answers_max);
         }
         // Each step drops more than the one before.
-        let measures: [fn(&mut Message, &Self); 5] = [
+        let steps: [fn(&mut Message, &Self); 5] = [
             |_, _| {},
             |reply, _| reply.additionals.retain(|record| !is_metadata(record)),
-            |reply, fit| {
+            |reply, limits| {
                 reply.authorities.clear();
-                let count = fit.most_answers(reply);
-                cut(reply, count);
+                let count = limits.answers_that_fit(reply);
+                truncate(reply, count);
             },
             |reply, _| reply.additionals.clear(),
             |reply, _| reply.answers.clear(),
         ];
-        for measure in measures {
-            measure(&mut reply, self);
+        for step in steps {
+            step(&mut reply, self);
             // Most clients need only some of the answers. An empty section without TC would mean that there is no such
             // record.
-            let cut_off = reply.answers.len() < all;
-            reply.metadata.truncation = cut_off && self.more_by_tcp && (self.tells || reply.answers.is_empty());
+            let is_truncated = reply.answers.len() < total;
+            reply.metadata.truncation =
+                is_truncated && self.can_retry_by_tcp && (self.always_set_tc || reply.answers.is_empty());
             if self.size(wire::write(&reply, self.compress, out)) <= self.size_max {
                 return;
             }
@@ -98,7 +108,7 @@ impl Fit {
     }
 
     /// How many answers fit, together with their additional records; at least one.
-    fn most_answers(&self, reply: &Message) -> usize {
+    fn answers_that_fit(&self, reply: &Message) -> usize {
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(reply, self.compress, &mut bytes);
         let mut before = self.size(writer.size());
@@ -116,7 +126,8 @@ impl Fit {
             }
         }
         let fits = |size: &&usize| {
-            let left = space.checked_sub(**size); space = left.unwrap_or_default();
+            let left = space.checked_sub(**size);
+            space = left.unwrap_or_default();
             left.is_some()
         };
         sizes.iter().take_while(fits).count().max(1)
@@ -128,7 +139,7 @@ fn is_metadata(record: &Record) -> bool {
 }
 
 /// Keeps the first `answers` answers and their additional records.
-fn cut(reply: &mut Message, answers: usize) {
+fn truncate(reply: &mut Message, answers: usize) {
     let mut needed = needed_by(reply).into_iter();
     reply.additionals.retain(|_| needed.next().flatten().is_some_and(|answer| answer < answers));
     reply.answers.truncate(answers);

@@ -19,7 +19,7 @@ const ROOT: u16 = 0;
 pub(crate) struct Size {
     pub(crate) sent: usize,
     /// If no name were compressed.
-    pub(crate) plain: usize,
+    pub(crate) uncompressed: usize,
 }
 
 /// Writes `reply` into `out`.
@@ -75,7 +75,7 @@ impl<'m, 'o> Writer<'m, 'o> {
     }
 
     pub(crate) fn size(&self) -> Size {
-        Size { sent: self.out.len(), plain: self.out.len() + self.saved }
+        Size { sent: self.out.len(), uncompressed: self.out.len() + self.saved }
     }
 
     fn number(&mut self, number: u16) {
@@ -99,7 +99,9 @@ impl<'m, 'o> Writer<'m, 'o> {
             RData::A(address) => self.out.extend(address.0.octets()),
             RData::AAAA(address) => self.out.extend(address.0.octets()),
             RData::SRV(srv) => {
-                self.number(srv.priority); self.number(srv.weight); self.number(srv.port);
+                self.number(srv.priority);
+                self.number(srv.weight);
+                self.number(srv.port);
                 // RFC 2782 forbids compressing it.
                 self.name(&srv.target, false);
             }
@@ -114,7 +116,9 @@ impl<'m, 'o> Writer<'m, 'o> {
                 self.name(&soa.mname, true);
                 self.name(&soa.rname, true);
                 self.out.extend(soa.serial.to_be_bytes());
-                for seconds in [soa.refresh, soa.retry, soa.expire] { self.out.extend(seconds.to_be_bytes()); }
+                for seconds in [soa.refresh, soa.retry, soa.expire] {
+                    self.out.extend(seconds.to_be_bytes());
+                }
                 self.out.extend(soa.minimum.to_be_bytes());
             }
             RData::TXT(text) => {
@@ -133,41 +137,41 @@ impl<'m, 'o> Writer<'m, 'o> {
     /// Writes a name, and records the offsets of its suffixes for later names to point to.
     fn name(&mut self, name: &'m Name, may_point: bool) {
         // Find the longest suffix that is already in the message.
-        let mut end = ROOT;
-        let mut known = 0;
-        let mut spared = 0;
+        let mut suffix = ROOT;
+        let mut suffix_labels = 0;
+        let mut suffix_bytes = 0;
         if self.compress {
             for label in name.iter().rev() {
-                let Some(at) = self.names.get(&(end, label)) else { break };
-                end = *at;
-                known += 1;
-                spared += 1 + label.len();
+                let Some(at) = self.names.get(&(suffix, label)) else { break };
+                suffix = *at;
+                suffix_labels += 1;
+                suffix_bytes += 1 + label.len();
             }
         }
-        let fresh = name.iter().len() - known;
-        let points = may_point && known > 0;
+        let new_labels = name.iter().len() - suffix_labels;
+        let uses_pointer = may_point && suffix_labels > 0;
         let begin = self.out.len();
-        for label in name.iter().take(if points { fresh } else { name.iter().len() }) {
+        for label in name.iter().take(if uses_pointer { new_labels } else { name.iter().len() }) {
             // A label has 63 bytes at most.
             self.out.push(label.len() as u8);
             self.out.extend(label);
         }
-        if points {
-            self.number(POINTER | end);
+        if uses_pointer {
+            self.number(POINTER | suffix);
             // The suffix and its final zero byte are replaced by a pointer of two bytes.
-            self.saved += spared + 1 - 2;
+            self.saved += suffix_bytes + 1 - 2;
         } else {
             self.out.push(0);
         }
         if !self.compress {
             return;
         }
-        let mut at = begin + name.iter().take(fresh).map(|label| 1 + label.len()).sum::<usize>();
-        for label in name.iter().take(fresh).rev() {
+        let mut at = begin + name.iter().take(new_labels).map(|label| 1 + label.len()).sum::<usize>();
+        for label in name.iter().take(new_labels).rev() {
             at -= 1 + label.len();
-            let Some(place) = u16::try_from(at).ok().filter(|_| at <= POINTER_MAX) else { return };
-            self.names.insert((end, label), place);
-            end = place;
+            let Some(offset) = u16::try_from(at).ok().filter(|_| at <= POINTER_MAX) else { return };
+            self.names.insert((suffix, label), offset);
+            suffix = offset;
         }
     }
 }
@@ -192,11 +196,11 @@ mod tests {
     /// right.
     fn check(message: &Message) -> Size {
         let mut short = Vec::new();
-        let mut plain = Vec::new();
+        let mut uncompressed = Vec::new();
         let size = write(message, true, &mut short);
-        let whole = write(message, false, &mut plain);
-        assert_eq!((size.sent, size.plain, whole.sent), (short.len(), plain.len(), plain.len()));
-        for bytes in [short, plain] {
+        let whole = write(message, false, &mut uncompressed);
+        assert_eq!((size.sent, size.uncompressed, whole.sent), (short.len(), uncompressed.len(), uncompressed.len()));
+        for bytes in [short, uncompressed] {
             let read = Message::from_vec(&bytes).expect("decodes");
             assert_eq!((&read.queries, &read.answers), (&message.queries, &message.answers));
             assert_eq!((&read.authorities, &read.additionals), (&message.authorities, &message.additionals));
@@ -237,7 +241,7 @@ mod tests {
             reply.additionals.push(record(&target, RData::A(A::new(10, 1, 0, 1))));
         }
         let size = check(&reply);
-        assert!(size.sent < 60_000 && size.plain > 90_000, "{size:?}");
+        assert!(size.sent < 60_000 && size.uncompressed > 90_000, "{size:?}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::outbox::Outbox;
 use super::{CurrentSettings, Shared, rng};
-use crate::message::{self, Asker, Outcome, Rejection, Transport};
+use crate::message::{self, Client, Outcome, Rejection, Transport};
 use crate::source::Source;
 use async_trait::async_trait;
 use hickory_proto::op::{Header, HeaderCounts, Message, Metadata, Query, ResponseCode};
@@ -25,7 +25,7 @@ pub struct Handler<S, F>(pub(super) Arc<Shared<S, F>>);
 #[async_trait]
 impl<S: Source, F: CurrentSettings> RequestHandler for Handler<S, F> {
     async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, responder: R) -> ResponseInfo {
-        let query = message::screen(request.as_slice(), || Some(request.request_info().ok()?.query.original()));
+        let query = message::decode_checked(request.as_slice(), || Some(request.request_info().ok()?.query.original()));
         let sent = match query {
             Ok(query) => {
                 let response = self.answer(request, query).await;
@@ -44,7 +44,7 @@ impl<S: Source, F: CurrentSettings> RequestHandler for Handler<S, F> {
 impl<S: Source, F: CurrentSettings> Handler<S, F> {
     /// Decodes and handles one message of a connection.
     pub(super) async fn handle_message(&self, message: &[u8], client: SocketAddr, outbox: Outbox) {
-        match message::screen(message, || Request::from_bytes(message.to_vec(), client, Protocol::Tcp).ok()) {
+        match message::decode_checked(message, || Request::from_bytes(message.to_vec(), client, Protocol::Tcp).ok()) {
             Ok(request) => _ = self.handle_request::<_, TokioTime>(&request, outbox).await,
             Err(rejection) => _ = self.reject(rejection, client, outbox).await,
         }
@@ -53,13 +53,13 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
     /// Returns the encoded response, trimmed to the size that the client accepts.
     async fn answer(&self, request: &Request, query: &Query) -> Vec<u8> {
         let shared = &*self.0;
-        let client = request.src().ip();
+        let address = request.src().ip();
         let start = shared.source.moment();
         let settings = (shared.settings)();
-        shared.source.asked_by(client);
+        shared.source.asked_by(address);
         let transport = if request.protocol() == Protocol::Udp { Transport::Udp } else { Transport::Tcp };
-        let asker = Asker { address: Some(client), ..transport.into() };
-        let read = message::interpret(request.metadata, query.clone(), request.edns.as_ref(), asker, &settings);
+        let client = Client { address: Some(address), ..transport.into() };
+        let read = message::read_decoded(request.metadata, query.clone(), request.edns.as_ref(), client, &settings);
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);

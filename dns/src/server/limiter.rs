@@ -12,11 +12,11 @@ const AMPLIFICATION: usize = 10;
 
 /// Counts the answers to each network of clients.
 #[derive(Debug, Default)]
-pub(super) struct Limiter(Mutex<Second>);
+pub(super) struct Limiter(Mutex<Window>);
 
 #[derive(Debug, Default)]
-struct Second {
-    unix: u32,
+struct Window {
+    second: u32,
     answers: HashMap<IpAddr, u32>,
 }
 
@@ -24,25 +24,25 @@ impl Limiter {
     /// Maximum size in bytes of the reply to a query of `question` bytes. `rate` is the number of replies a second for
     /// each network; 0 means no limit. Above the rate, a reply is no larger than its query, and a real client retries
     /// over TCP.
-    pub(super) fn answer_max(&self, rate: u32, client: IpAddr, question: usize, unix: u32) -> Option<usize> {
+    pub(super) fn answer_max(&self, rate: u32, client: IpAddr, question: usize, now_unix: u32) -> Option<usize> {
         if rate == 0 {
             return None;
         }
-        let mut second = lock(&self.0);
-        if second.unix != unix {
-            second.unix = unix;
-            second.answers.clear();
+        let mut window = lock(&self.0);
+        if window.second != now_unix {
+            window.second = now_unix;
+            window.answers.clear();
         }
         let network = network(client);
-        let full = second.answers.len() >= NETWORKS_MAX;
-        let is_over = match second.answers.get_mut(&network) {
+        let full = window.answers.len() >= NETWORKS_MAX;
+        let is_over = match window.answers.get_mut(&network) {
             Some(answers) => {
                 *answers = answers.saturating_add(1);
                 *answers > rate
             }
             None if full => true,
             None => {
-                second.answers.insert(network, 1);
+                window.answers.insert(network, 1);
                 false
             }
         };
@@ -65,8 +65,8 @@ mod tests {
     #[test]
     fn a_network_has_its_answers_each_second() {
         let limiter = Limiter::default();
-        let ask = |client: &str, unix| limiter.answer_max(2, client.parse().expect("an address"), 40, unix);
-        for (client, unix, max) in [
+        let ask = |client: &str, now_unix| limiter.answer_max(2, client.parse().expect("an address"), 40, now_unix);
+        for (client, now_unix, max) in [
             ("10.0.0.1", 1, 400),
             ("10.0.0.2", 1, 400),
             ("::ffff:10.0.0.3", 1, 40),
@@ -77,7 +77,7 @@ mod tests {
             ("2001:db8:0:100::1", 1, 400),
             ("10.0.0.1", 2, 400),
         ] {
-            assert_eq!(ask(client, unix), Some(max), "{client} in second {unix}");
+            assert_eq!(ask(client, now_unix), Some(max), "{client} in second {now_unix}");
         }
         assert_eq!(limiter.answer_max(0, Ipv4Addr::LOCALHOST.into(), 40, 2), None);
     }

@@ -20,12 +20,12 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 /// Maximum number of cached replies, and of records in each of them.
-const KEPT_MAX: usize = 4096;
+const CACHE_MAX: usize = 4096;
 const RECORDS_MAX: usize = 16;
 /// Maximum size of a cached reply in bytes.
 const SIZE_MAX: usize = 4096;
 /// Maximum number of concurrent queries to recursors.
-const ASKED_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 256;
 /// Maximum TTL of a cached reply, in seconds.
 const TTL_MAX: u32 = 86_400;
 /// Maximum time for which an expired reply is used while no recursor answers, in seconds.
@@ -37,7 +37,7 @@ const STALE_TTL: u32 = 30;
 /// Backoff before an expired reply is refreshed again after a failure, in seconds.
 const RETRY_AFTER: u32 = 30;
 /// Size of the table of in-flight queries at which finished ones are removed from it.
-const FLIGHTS: usize = 256;
+const IN_FLIGHT_PRUNE_AT: usize = 256;
 
 /// The cache key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -66,21 +66,21 @@ impl Key {
 
 /// A cached reply. Times are Unix seconds.
 #[derive(Clone, Debug)]
-struct Kept {
+struct CachedReply {
     reply: Arc<Message>,
-    since: u32,
-    until: u32,
+    cached_at: u32,
+    expires_at: u32,
     /// After a failed refresh, the time of the next attempt.
-    again: u32,
+    retry_at: u32,
 }
 
-impl Kept {
+impl CachedReply {
     /// The reply with its remaining TTLs.
     fn at(&self, now: u32) -> Message {
         let mut reply = (*self.reply).clone();
-        let gone = now.saturating_sub(self.since);
+        let age = now.saturating_sub(self.cached_at);
         for record in records(&mut reply) {
-            record.ttl = if now < self.until { record.ttl.saturating_sub(gone) } else { STALE_TTL };
+            record.ttl = if now < self.expires_at { record.ttl.saturating_sub(age) } else { STALE_TTL };
         }
         reply
     }
@@ -91,7 +91,7 @@ fn records(reply: &mut Message) -> impl Iterator<Item = &mut Record> {
 }
 
 /// For how many seconds a reply may be cached.
-fn lifetime(reply: &Message) -> u32 {
+fn cache_ttl(reply: &Message) -> u32 {
     let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
     if reply.metadata.truncation
         || records > RECORDS_MAX
@@ -107,14 +107,14 @@ fn lifetime(reply: &Message) -> u32 {
     positive.into_iter().chain(negative).min().unwrap_or_default().min(TTL_MAX)
 }
 
-type Flight = OnceCell<Option<Arc<Message>>>;
+type InFlight = OnceCell<Option<Arc<Message>>>;
 
 /// See the module documentation. Clones share one cache.
 #[derive(Clone, Debug)]
 pub(super) struct Resolver {
-    kept: Arc<Mutex<HashMap<Key, Kept>>>,
+    cache: Arc<Mutex<HashMap<Key, CachedReply>>>,
     /// Equal queries share one request. This also ends a forwarding loop through a recursor that forwards back to us.
-    flights: Arc<Mutex<HashMap<Key, Weak<Flight>>>>,
+    in_flight: Arc<Mutex<HashMap<Key, Weak<InFlight>>>>,
     slots: Arc<Slots>,
     failover: Arc<Failover>,
 }
@@ -122,21 +122,21 @@ pub(super) struct Resolver {
 impl Default for Resolver {
     fn default() -> Self {
         Self {
-            kept: Arc::default(),
-            flights: Arc::default(),
-            slots: Arc::new(Slots::new(ASKED_MAX)),
+            cache: Arc::default(),
+            in_flight: Arc::default(),
+            slots: Arc::new(Slots::new(IN_FLIGHT_MAX)),
             failover: Arc::default(),
         }
     }
 }
 
 impl Resolver {
-    fn kept(&self) -> MutexGuard<'_, HashMap<Key, Kept>> {
-        lock(&self.kept)
+    fn cache(&self) -> MutexGuard<'_, HashMap<Key, CachedReply>> {
+        lock(&self.cache)
     }
 
     /// The cached reply, or that of the first recursor that has one. `now` is in Unix seconds.
-    pub(super) async fn ask(
+    pub(super) async fn query(
         &self,
         message: &Message,
         transport: Transport,
@@ -144,11 +144,11 @@ impl Resolver {
         now: u32,
     ) -> Option<Message> {
         let key = Key::new(message, transport, &settings.servers)?;
-        let last = self.kept().get(&key).filter(|cached| cached.since <= now).cloned();
-        if let Some(last) = last.as_ref().filter(|last| now < last.until.max(last.again)) {
+        let last = self.cache().get(&key).filter(|cached| cached.cached_at <= now).cloned();
+        if let Some(last) = last.as_ref().filter(|last| now < last.expires_at.max(last.retry_at)) {
             return Some(last.at(now));
         }
-        let Some(stale) = last.filter(|last| now < last.until.saturating_add(STALE_MAX)) else {
+        let Some(stale) = last.filter(|last| now < last.expires_at.saturating_add(STALE_MAX)) else {
             return self.refresh(key, message, settings, now).await;
         };
         let mut refresh = Box::pin({
@@ -162,7 +162,9 @@ impl Resolver {
             Ok(Some(reply)) => return Some(reply),
             result => result.is_err(),
         };
-        if let Some(cached) = self.kept().get_mut(&key).filter(|cached| cached.until.max(cached.again) <= now) { cached.again = now + RETRY_AFTER;
+        if let Some(cached) = self.cache().get_mut(&key).filter(|cached| cached.expires_at.max(cached.retry_at) <= now)
+        {
+            cached.retry_at = now + RETRY_AFTER;
             if is_pending {
                 // A later recursor may still reply. The timeout bounds these tasks by the size of the cache.
                 tokio::spawn(timeout(Duration::from_secs(RETRY_AFTER.into()), refresh));
@@ -173,13 +175,13 @@ impl Resolver {
 
     /// Queries the recursors and caches the reply.
     async fn refresh(&self, key: Key, message: &Message, settings: &settings::Recursors, now: u32) -> Option<Message> {
-        let flight = self.flight(&key);
+        let shared_query = self.shared_query(&key);
         let transport = key.transport;
-        let asked = || async move {
+        let run = || async move {
             self.slots.run(self.failover.query(message, transport, settings), settings.timeout).await?.map(Arc::new)
         };
-        let reply = flight.get_or_init(asked).await.as_ref()?;
-        self.keep(key, reply, now);
+        let reply = shared_query.get_or_init(run).await.as_ref()?;
+        self.insert(key, reply, now);
         Some((**reply).clone())
     }
 
@@ -221,39 +223,44 @@ impl Resolver {
         let mut message = Message::query();
         message.metadata.recursion_desired = true;
         message.add_query(Query::query(host.clone(), kind));
-        let mut reply = self.ask(&message, Transport::Udp, settings, now).await;
+        let mut reply = self.query(&message, Transport::Udp, settings, now).await;
         if reply.as_ref().is_some_and(|reply| reply.metadata.truncation) {
-            reply = self.ask(&message, Transport::Tcp, settings, now).await;
+            reply = self.query(&message, Transport::Tcp, settings, now).await;
         }
         reply.map(|reply| reply.answers)
     }
 
-    fn flight(&self, key: &Key) -> Arc<Flight> {
-        let mut flights = lock(&self.flights);
-        if let Some(flight) = flights.get(key).and_then(Weak::upgrade) {
-            return flight;
+    fn shared_query(&self, key: &Key) -> Arc<InFlight> {
+        let mut in_flight = lock(&self.in_flight);
+        if let Some(shared_query) = in_flight.get(key).and_then(Weak::upgrade) {
+            return shared_query;
         }
-        if flights.len() >= FLIGHTS {
-            flights.retain(|_, flight| flight.strong_count() > 0);
+        if in_flight.len() >= IN_FLIGHT_PRUNE_AT {
+            in_flight.retain(|_, shared_query| shared_query.strong_count() > 0);
         }
-        let flight = Arc::default();
-        flights.insert(key.clone(), Arc::downgrade(&flight));
-        flight
+        let shared_query = Arc::default();
+        in_flight.insert(key.clone(), Arc::downgrade(&shared_query));
+        shared_query
     }
 
-    fn keep(&self, key: Key, reply: &Arc<Message>, now: u32) {
-        let lifetime = lifetime(reply);
-        let mut kept = self.kept();
-        if lifetime == 0 {
-            kept.remove(&key);
+    fn insert(&self, key: Key, reply: &Arc<Message>, now: u32) {
+        let cache_ttl = cache_ttl(reply);
+        let mut cache = self.cache();
+        if cache_ttl == 0 {
+            cache.remove(&key);
             return;
         }
-        if kept.len() >= KEPT_MAX && !kept.contains_key(&key) {
+        if cache.len() >= CACHE_MAX && !cache.contains_key(&key) {
             // Evict replies of former recursors first, then the one that expires first.
-let victim = kept.iter().min_by_key(|(other, cached)| (other.servers == key.servers, cached.until));
-if let Some(victim) = victim.map(|(key, _)| key.clone()) { kept.remove(&victim); }
+            let victim = cache.iter().min_by_key(|(other, cached)| (other.servers == key.servers, cached.expires_at));
+            if let Some(victim) = victim.map(|(key, _)| key.clone()) {
+                cache.remove(&victim);
+            }
         }
-        kept.insert(key, Kept { reply: Arc::clone(reply), since: now, until: now + lifetime, again: 0 });
+        cache.insert(
+            key,
+            CachedReply { reply: Arc::clone(reply), cached_at: now, expires_at: now + cache_ttl, retry_at: 0 },
+        );
     }
 }
 
@@ -285,7 +292,7 @@ mod tests {
             // Only the first question has an answer to wait for.
             let timeout = if now == 1000 { settings.timeout } else { Duration::from_millis(50) };
             let settings = settings::Recursors { timeout, ..settings.clone() };
-            let reply = resolver.ask(&question, Transport::Udp, &settings, now).await;
+            let reply = resolver.query(&question, Transport::Udp, &settings, now).await;
             reply.map(|reply| reply.answers[0].ttl)
         };
         for (now, left) in [(1000, 60), (1020, 40), (1059, 1), (1060, 30), (1080, 30)] {
@@ -318,7 +325,7 @@ mod tests {
         let question = question("www.example.com. A");
         let resolver = Resolver::default();
         for (now, ttl) in [(1000, 60), (1010, 50)] {
-            let reply = resolver.ask(&question, Transport::Tcp, &settings, now).await.expect("a reply");
+            let reply = resolver.query(&question, Transport::Tcp, &settings, now).await.expect("a reply");
             assert_eq!(reply.answers[0].ttl, ttl);
         }
     }
@@ -329,7 +336,7 @@ mod tests {
         let question = question("www.example.com. A");
         let recursors = [60, 90].map(|ttl| (ttl, recursor(ttl)));
         for (ttl, (settings, server)) in recursors {
-            assert_eq!(resolver.ask(&question, Transport::Udp, &settings, 1000).await.unwrap().answers[0].ttl, ttl);
+            assert_eq!(resolver.query(&question, Transport::Udp, &settings, 1000).await.unwrap().answers[0].ttl, ttl);
             server.stop();
         }
     }
@@ -339,8 +346,8 @@ mod tests {
         let (settings, server) = recursor(0);
         let resolver = Resolver::default();
         let question = question("www.example.com. A");
-        let ask = || resolver.ask(&question, Transport::Udp, &settings, 1000);
-        let (one, other) = tokio::join!(ask(), ask());
+        let query = || resolver.query(&question, Transport::Udp, &settings, 1000);
+        let (one, other) = tokio::join!(query(), query());
         assert!(one.is_some() && other.is_some());
         assert_eq!(server.stop(), 1);
     }
@@ -355,7 +362,7 @@ mod tests {
         let settings = settings::Recursors { servers: vec![server.address], random: false, timeout: limit };
         let resolver = Resolver::default();
         let question = question("www.example.com. A");
-        let ttl = async |now| resolver.ask(&question, Transport::Udp, &settings, now).await.unwrap().answers[0].ttl;
+        let ttl = async |now| resolver.query(&question, Transport::Udp, &settings, now).await.unwrap().answers[0].ttl;
         release.send(60).unwrap();
         assert_eq!((ttl(1000).await, ttl(2000).await), (60, STALE_TTL));
         release.send(90).unwrap();

@@ -1,7 +1,7 @@
 //! Which instances are given, how often first, and for how long an answer may be cached.
 
 use super::fixture::{Whole, ask, catalog, question, written};
-use crate::message::{Asker, Outcome, Transport, respond};
+use crate::message::{Client, Outcome, Transport, respond};
 use crate::{Ages, Near, Settings, Unhealthy};
 use hickory_proto::op::Message;
 use lictor_catalog::model::Locality;
@@ -120,10 +120,10 @@ fn a_limited_client_is_sent_to_tcp_unless_a_cookie_proves_its_address() {
     let source = Whole(catalog(&text));
     let settings = Settings::default();
     let ask = |question: &Message, answer_max| {
-        let asker = Asker { transport: Transport::Udp, address: None, answer_max };
+        let client = Client { transport: Transport::Udp, address: None, answer_max };
         let mut out = Vec::new();
         let bytes = question.to_vec().expect("encodes");
-        respond(&bytes, asker, &settings, &source, &mut |_| 0, &mut out);
+        respond(&bytes, client, &settings, &source, &mut |_| 0, &mut out);
         (out.len(), Message::from_vec(&out).expect("decodes"))
     };
     let mut question = question("web.service.consul. A 1232");

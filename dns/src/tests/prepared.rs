@@ -2,7 +2,7 @@
 
 use super::fixture::{Whole, ask, catalog, question, written};
 use crate::Settings;
-use crate::message::{Asker, Transport, respond};
+use crate::message::{Client, Transport, respond};
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use lictor_catalog::Store;
@@ -85,8 +85,8 @@ fn first(
     let mut firsts: Vec<String> = Vec::new();
     for seed in 0..40 {
         let mut out = Vec::new();
-        let asker = Asker { transport: Transport::Udp, address, answer_max: None };
-        respond(&bytes, asker, settings, &Whole(store.clone()), &mut |sides| seed % sides, &mut out);
+        let client = Client { transport: Transport::Udp, address, answer_max: None };
+        respond(&bytes, client, settings, &Whole(store.clone()), &mut |sides| seed % sides, &mut out);
         let reply = Message::from_vec(&out).expect("decodes");
         assert_eq!((reply.metadata.response_code, reply.answers.len()), (ResponseCode::NoError, 2));
         if let Some(EdnsOption::Subnet(subnet)) = reply.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet)) {

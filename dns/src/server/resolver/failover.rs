@@ -83,7 +83,9 @@ impl Failover {
                     query.await
                 });
                 let early = timeout(HEAD_START, &mut probe).await;
-                if early.is_err() { probes.push(probe); }
+                if early.is_err() {
+                    probes.push(probe);
+                }
                 early.ok().and_then(Result::ok).flatten()
             } else {
                 skipped.push(query);
@@ -124,7 +126,9 @@ async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option
     {
         return preferred;
     }
-    for record in super::records(&mut response) { record.ttl = record.ttl.min(PROVISIONAL_TTL); }
+    for record in super::records(&mut response) {
+        record.ttl = record.ttl.min(PROVISIONAL_TTL);
+    }
     response
 }
 

@@ -3,7 +3,7 @@
 //! The first random number of an answer selects its first instance. The cache gives that number each value in turn, so
 //! that *n* cached replies put each of *n* instances first once.
 
-use crate::message::{self, Asker, Inputs, Outcome, Read};
+use crate::message::{self, Client, Dependencies, Outcome, Read};
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::store::Scope;
@@ -20,13 +20,13 @@ const REPLY_MAX: usize = 1232;
 /// Maximum number of clients that are reported for one question in a second.
 const CLIENTS_MAX: usize = 4;
 /// Length of a message's id, which is not part of the cache key.
-const ID: usize = 2;
+const ID_LEN: usize = 2;
 /// Length of a message's header.
-const HEADER: usize = 12;
+const HEADER_LEN: usize = 12;
 
 /// The UDP replies of the current second, by the bytes of their query.
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
+pub(crate) struct ReplyCache {
     settings: Option<Arc<Settings>>,
     second: u32,
     replies: HashMap<Box<[u8]>, Replies>,
@@ -38,89 +38,92 @@ struct Replies {
     /// The rows that they were built from.
     scope: Option<Scope>,
     version: u64,
-    written: Vec<Vec<u8>>,
+    encoded: Vec<Vec<u8>>,
     /// The number of replies to collect before they are reused.
-    wanted: usize,
+    variants: usize,
     /// The first random number of the first reply.
-    begun: u64,
+    first_choice: u64,
     next: usize,
     /// The clients that were reported to [`Source::looked_up`].
     clients: Vec<IpAddr>,
 }
 
-impl Recent {
+impl ReplyCache {
     /// As [`message::respond`].
     pub(crate) fn respond<S: Source>(
         &mut self,
         message: &[u8],
-        asker: Asker,
+        client: Client,
         settings: &Arc<Settings>,
         source: &S,
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if asker.answer_max.is_some() || !is_plain(message) {
-            return message::respond(message, asker, settings, source, rng, out);
+        if client.answer_max.is_some() || !is_cacheable(message) {
+            return message::respond(message, client, settings, source, rng, out);
         }
-        self.renew(settings, source.now_unix());
-        let (id, question) = message.split_at(ID);
-        let known =
-            self.replies.get_mut(question).filter(|known| version(source, known.scope.as_ref()) == Some(known.version));
-        let first = match known {
-            Some(known) if known.written.len() == known.wanted => {
-                if let (Some(client), Some(Scope::Service(name) | Scope::Connect(name))) = (asker.address, &known.scope)
-                    && known.clients.len() < CLIENTS_MAX
-                    && !known.clients.contains(&client)
+        self.expire(settings, source.now_unix());
+        let (id, question) = message.split_at(ID_LEN);
+        let cached = self
+            .replies
+            .get_mut(question)
+            .filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
+        let next_choice = match cached {
+            Some(cached) if cached.encoded.len() == cached.variants => {
+                if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) =
+                    (client.address, &cached.scope)
+                    && cached.clients.len() < CLIENTS_MAX
+                    && !cached.clients.contains(&address)
                 {
-                    known.clients.push(client);
-                    source.looked_up(client, name);
+                    cached.clients.push(address);
+                    source.looked_up(address, name);
                 }
                 out.clear();
                 out.extend_from_slice(id);
-                out.extend_from_slice(&known.written[known.next][ID..]);
-                known.next = (known.next + 1) % known.wanted;
+                out.extend_from_slice(&cached.encoded[cached.next][ID_LEN..]);
+                cached.next = (cached.next + 1) % cached.variants;
                 return Outcome::Replied;
             }
-            Some(known) => Some(known.begun + known.written.len() as u64),
+            Some(cached) => Some(cached.first_choice + cached.encoded.len() as u64),
             None => None,
         };
         // Record the first random number and its bound. While replies are being collected, replace it by the next in
         // turn.
-        let mut drawn = None;
-        let mut draw = |sides: u64| match (drawn, first) {
-            (None, Some(first)) if sides <= REPLIES_MAX => {
-                drawn = Some((sides, first % sides));
-                first % sides
+        let mut first_random = None;
+        let mut random = |bound: u64| match (first_random, next_choice) {
+            (None, Some(next_choice)) if bound <= REPLIES_MAX => {
+                first_random = Some((bound, next_choice % bound));
+                next_choice % bound
             }
             (None, _) => {
-                let chosen = rng(sides);
-                drawn = Some((sides, chosen));
+                let chosen = rng(bound);
+                first_random = Some((bound, chosen));
                 chosen
             }
-            (Some(_), _) => rng(sides),
+            (Some(_), _) => rng(bound),
         };
-        let read = message::read(message, asker, settings);
-        let (outcome, inputs) = message::respond_traced(read, settings, source, &mut draw, out);
-        if inputs == Inputs::Aliases {
+        let read = message::read(message, client, settings);
+        let (outcome, dependencies) = message::respond_traced(read, settings, source, &mut random, out);
+        if dependencies == Dependencies::Aliases {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(question);
             return outcome;
         }
         // A reply that used no random number has only one variant.
-        let (sides, begun) = drawn.unwrap_or((1, 0));
-        if matches!(outcome, Outcome::Replied) && sides <= REPLIES_MAX && out.len() <= REPLY_MAX {
-            if first.is_some() {
-                self.replies.entry(question.into()).and_modify(|known| known.written.push(out.clone()));
-            } else if let Read::Ask(asked) = message::read(message, asker, settings) {
-                self.begin(question, asked.scope(), source, sides, begun + 1);
+        let (bound, first_choice) = first_random.unwrap_or((1, 0));
+        if matches!(outcome, Outcome::Replied) && bound <= REPLIES_MAX && out.len() <= REPLY_MAX {
+            if next_choice.is_some() {
+                self.replies.entry(question.into()).and_modify(|cached| cached.encoded.push(out.clone()));
+            } else if let Read::Ask(asked) = message::read(message, client, settings) {
+                self.start_collecting(question, asked.scope(), source, bound, first_choice + 1);
             }
         }
         outcome
     }
 
     /// Clears the cache if the second or the settings have changed.
-    fn renew(&mut self, settings: &Arc<Settings>, second: u32) {
-        let same = self.settings.as_ref().is_some_and(|known| Arc::ptr_eq(known, settings));
+    fn expire(&mut self, settings: &Arc<Settings>, second: u32) {
+        let same = self.settings.as_ref().is_some_and(|cached| Arc::ptr_eq(cached, settings));
         if !same || self.second != second {
             self.replies.clear();
             self.settings = Some(Arc::clone(settings));
@@ -130,11 +133,19 @@ impl Recent {
 
     /// Starts collecting the replies to a query. The reply just written is not cached: its rows may be older than the
     /// version that is read here.
-    fn begin<S: Source>(&mut self, question: &[u8], scope: Option<Scope>, source: &S, sides: u64, begun: u64) {
+    fn start_collecting<S: Source>(
+        &mut self,
+        question: &[u8],
+        scope: Option<Scope>,
+        source: &S,
+        bound: u64,
+        first_choice: u64,
+    ) {
         let Some(version) = version(source, scope.as_ref()) else { return };
         if self.replies.len() < QUESTIONS_MAX || self.replies.contains_key(question) {
-            let wanted = usize::try_from(sides).unwrap_or(1);
-            let replies = Replies { scope, version, written: Vec::new(), wanted, begun, next: 0, clients: Vec::new() };
+            let variants = usize::try_from(bound).unwrap_or(1);
+            let replies =
+                Replies { scope, version, encoded: Vec::new(), variants, first_choice, next: 0, clients: Vec::new() };
             self.replies.insert(question.into(), replies);
         }
     }
@@ -147,14 +158,14 @@ fn version<S: Source>(source: &S, scope: Option<&Scope>) -> Option<u64> {
 }
 
 /// Whether a query has no EDNS options, which would make its reply depend on the client.
-fn is_plain(message: &[u8]) -> bool {
+fn is_cacheable(message: &[u8]) -> bool {
     /// An OPT record without options: the root's name, its type, and a length of 0 at the end.
-    const OPT: usize = 11;
-    match message.get(HEADER - 2..HEADER) {
+    const OPT_LEN: usize = 11;
+    match message.get(HEADER_LEN - 2..HEADER_LEN) {
         Some([0, 0]) => true,
-        Some([0, 1]) => {
-            message.get(message.len() - OPT..).is_some_and(|opt| opt.starts_with(&[0, 0, 41]) && opt.ends_with(&[0, 0]))
-        }
+        Some([0, 1]) => message
+            .get(message.len() - OPT_LEN..)
+            .is_some_and(|opt| opt.starts_with(&[0, 0, 41]) && opt.ends_with(&[0, 0])),
         _ => false,
     }
 }
@@ -216,9 +227,9 @@ mod tests {
     fn replies_that_are_sent_again_are_those_that_would_be_written() {
         let source = Versioned(Mutex::new(catalog(TEXT)));
         let settings = Arc::new(Settings::default());
-        let mut recent = Recent::default();
+        let mut cache = ReplyCache::default();
         let mut rng = SplitMix64::new(7);
-        let plain = Asker::from(Transport::Udp);
+        let plain = Client::from(Transport::Udp);
         for round in 0..50_u16 {
             if round == 25 {
                 *source.0.lock().expect("one thread") = catalog(&format!("{TEXT}\nservice n1 other web 81"));
@@ -240,9 +251,9 @@ mod tests {
                 let asked = asked.to_vec().expect("encodes");
                 let mut again = Vec::new();
                 let mut anew = Vec::new();
-                recent.respond(&asked, plain, &settings, &source, &mut |sides| rng.below(sides), &mut again);
+                cache.respond(&asked, plain, &settings, &source, &mut |bound| rng.below(bound), &mut again);
                 message::respond(&asked, plain, &settings, &source, &mut |_| 0, &mut anew);
-                assert_eq!(again[..ID], round.to_be_bytes());
+                assert_eq!(again[..ID_LEN], round.to_be_bytes());
                 assert_eq!(sorted(&again), sorted(&anew), "{text} in round {round}");
             }
         }
@@ -252,22 +263,22 @@ mod tests {
     fn each_instance_comes_first_equally_often() {
         let source = Versioned(Mutex::new(catalog(TEXT)));
         let settings = Arc::new(Settings::default());
-        let mut recent = Recent::default();
+        let mut cache = ReplyCache::default();
         let mut rng = SplitMix64::new(7);
-        let drawn = Cell::new(0);
+        let first_random = Cell::new(0);
         let asked = question("web.service.consul. A").to_vec().expect("encodes");
         let mut firsts: BTreeMap<String, usize> = BTreeMap::new();
         for _ in 0..300 {
             let mut out = Vec::new();
-            let mut random = |sides| {
-                drawn.set(drawn.get() + 1);
-                rng.below(sides)
+            let mut random = |bound| {
+                first_random.set(first_random.get() + 1);
+                rng.below(bound)
             };
-            recent.respond(&asked, Asker::from(Transport::Udp), &settings, &source, &mut random, &mut out);
+            cache.respond(&asked, Client::from(Transport::Udp), &settings, &source, &mut random, &mut out);
             let reply = Message::from_vec(&out).expect("decodes");
             *firsts.entry(reply.answers[0].data.to_string()).or_default() += 1;
         }
         assert_eq!(firsts.into_values().collect::<Vec<_>>(), [100, 100, 100]);
-        assert!(drawn.get() < 20, "they were not written anew");
+        assert!(first_random.get() < 20, "they were not written anew");
     }
 }

@@ -19,12 +19,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// How long a client may be silent, or not read.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of clients (BIND allows 150). Further connections are closed at once, so that they cannot use up
 /// the file descriptors of the whole agent.
 pub(crate) const TCP_MAX: usize = 256;
 /// Backoff after a failed accept, usually for lack of file descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A client's connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -61,22 +61,26 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
                 let admit = admit.clone();
                 let shared = Arc::clone(&shared);
                 connections.spawn(async move {
-                    if let Ok(Some(stream)) = timeout(IDLE, admit(stream)).await {
-                        converse(stream, from, &Handler(shared)).await;
+                    if let Ok(Some(stream)) = timeout(IDLE_TIMEOUT, admit(stream)).await {
+                        serve_connection(stream, from, &Handler(shared)).await;
                     }
                 });
             }
             Ok(_one_too_many) => {}
             Err(error) => {
                 tracing::debug!(%error, "a DNS client could not be accepted");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
 /// Answers the questions of one client until it disconnects, is silent for too long, or does not read.
-async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: SocketAddr, handler: &Handler<S, F>) {
+async fn serve_connection<S: Source, F: CurrentSettings>(
+    stream: impl Stream,
+    from: SocketAddr,
+    handler: &Handler<S, F>,
+) {
     let mut stream = BufReader::new(stream);
     let mut question = Vec::new();
     let outbox = Outbox::default();
@@ -86,12 +90,12 @@ async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: Sock
         if must_flush && !send(&mut stream, &outbox.take()).await {
             return;
         }
-        let asked = async {
+        let read = async {
             let length = stream.read_u16().await?;
             question.resize(length.into(), 0);
             stream.read_exact(&mut question).await
         };
-        let Ok(Ok(_)) = timeout(IDLE, asked).await else { return };
+        let Ok(Ok(_)) = timeout(IDLE_TIMEOUT, read).await else { return };
         let mut handling = pin!(handler.handle_message(&question, from, outbox.clone()));
         if poll_immediate(&mut handling).await.is_none() {
             // Earlier responses must not wait for this one.
@@ -109,7 +113,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), replies: &[u8]) -> bool {
         stream.write_all(replies).await?;
         stream.flush().await
     };
-    replies.is_empty() || matches!(timeout(IDLE, sent).await, Ok(Ok(())))
+    replies.is_empty() || matches!(timeout(IDLE_TIMEOUT, sent).await, Ok(Ok(())))
 }
 
 /// Whether a whole message has arrived.

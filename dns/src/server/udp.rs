@@ -1,8 +1,8 @@
 //! UDP: each socket has its own thread, which receives and sends in batches.
 
-use super::recent::Recent;
+use super::reply_cache::ReplyCache;
 use super::{CurrentSettings, Shared, rng};
-use crate::message::{Asker, Needs, Outcome, Question, Transport};
+use crate::message::{Client, Needs, Outcome, Question, Transport};
 use crate::os::{self, BatchIo, Peer};
 use crate::settings::Settings;
 use crate::source::Source;
@@ -17,10 +17,10 @@ use std::time::Duration;
 /// Maximum size of a question over UDP, in bytes.
 const QUESTION_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
-const REPLY_KEPT: usize = 4096;
+const REPLY_CAPACITY_MAX: usize = 4096;
 /// The socket's read timeout. Only after it does a thread poll both the socket and the stop pipe, so that a busy thread
 /// makes no extra system call for each batch. It is also the backoff after an error.
-const LOOK_UP: Duration = Duration::from_millis(200);
+const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Tells the threads to end.
 pub(super) struct Stop {
@@ -35,20 +35,19 @@ pub(super) struct Worker<S, F> {
     shared: Arc<Shared<S, F>>,
     runtime: tokio::runtime::Handle,
     rng: SplitMix64,
-    recent: Recent,
+    reply_cache: ReplyCache,
     stop: Arc<Stop>,
 }
 
 impl<S: Source, F: CurrentSettings> Worker<S, F> {
-    
     pub(super) fn new(
         socket: UdpSocket,
         shared: Arc<Shared<S, F>>,
         runtime: tokio::runtime::Handle,
         stop: Arc<Stop>,
     ) -> io::Result<Self> {
-        socket.set_read_timeout(Some(LOOK_UP))?;
-        Ok(Self { socket: Arc::new(socket), shared, runtime, rng: rng(), recent: Recent::default(), stop })
+        socket.set_read_timeout(Some(READ_TIMEOUT))?;
+        Ok(Self { socket: Arc::new(socket), shared, runtime, rng: rng(), reply_cache: ReplyCache::default(), stop })
     }
 
     fn stopped(&self) -> bool {
@@ -56,35 +55,35 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
     }
 
     /// After a timeout or a signal, waits until there is work. After a real error, backs off instead of spinning.
-    fn rest_after(&self, error: io::Error) {
+    fn wait_after(&self, error: io::Error) {
         use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
         if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) {
             os::wait_readable(&self.socket, &self.stop.pipe);
         } else {
             tracing::warn!(%error, "receiving DNS questions failed; trying again");
-            std::thread::park_timeout(LOOK_UP);
+            std::thread::park_timeout(READ_TIMEOUT);
         }
     }
 
     /// Handles one query. Returns whether `out` holds a reply to send now.
     fn answer(&mut self, settings: &Arc<Settings>, message: &[u8], peer: Peer, out: &mut Vec<u8>) -> bool {
         let Some(sender) = peer.address().filter(|sender| sender.port() != 0) else { return false };
-        let rng = &mut |sides| self.rng.below(sides);
+        let rng = &mut |bound| self.rng.below(bound);
         let source = &*self.shared.source;
         source.asked_by(sender.ip());
         let answer_max =
             self.shared.limiter.answer_max(settings.client_rate, sender.ip(), message.len(), source.now_unix());
-        let asker = Asker { transport: Transport::Udp, address: Some(sender.ip()), answer_max };
-        match self.recent.respond(message, asker, settings, source, rng, out) {
+        let client = Client { transport: Transport::Udp, address: Some(sender.ip()), answer_max };
+        match self.reply_cache.respond(message, client, settings, source, rng, out) {
             Outcome::Dropped => false,
             Outcome::Replied => true,
-            Outcome::Waits(question, needs) => self.later(question, needs, settings, peer, out),
+            Outcome::Waits(question, needs) => self.answer_in_task(question, needs, settings, peer, out),
         }
     }
 
     /// Spawns a task that waits for what the answer needs, and sends the reply. If too many queries wait already,
     /// writes a reply into `out` instead, and returns `true`.
-    fn later(
+    fn answer_in_task(
         &self,
         question: Box<Question>,
         needs: Needs,
@@ -92,19 +91,19 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         peer: Peer,
         out: &mut Vec<u8>,
     ) -> bool {
-        let Some(place) = self.shared.try_permit(&question, &needs) else {
+        let Some(permit) = self.shared.try_permit(&question, &needs) else {
             question.give_up(needs, settings, out);
             return true;
         };
         let socket = Arc::clone(&self.socket);
         let shared = Arc::clone(&self.shared);
         let settings = Arc::clone(settings);
-        let begun = shared.source.moment();
+        let start = shared.source.moment();
         self.runtime.spawn(async move {
             let mut out = Vec::new();
-            shared.finish(question, needs, place, &settings, &mut out).await;
+            shared.finish(question, needs, permit, &settings, &mut out).await;
             os::try_send(&socket, &out, &peer);
-            shared.source.answered(1, begun);
+            shared.source.answered(1, start);
         });
         false
     }
@@ -119,10 +118,10 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         while !self.stopped() {
             received.clear();
             if let Err(error) = batch_io.receive(&self.socket, &mut questions, &mut received) {
-                self.rest_after(error);
+                self.wait_after(error);
                 continue;
             }
-            let begun = self.shared.source.moment();
+            let start = self.shared.source.moment();
             let settings = (self.shared.settings)();
             recipients.clear();
             for ((length, peer), question) in received.iter().zip(&questions) {
@@ -132,9 +131,9 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
                 }
             }
             batch_io.send(&self.socket, &replies, &recipients);
-            self.shared.source.answered(recipients.len(), begun);
+            self.shared.source.answered(recipients.len(), start);
             for reply in &mut replies[..recipients.len()] {
-                reply.shrink_to(REPLY_KEPT);
+                reply.shrink_to(REPLY_CAPACITY_MAX);
             }
         }
     }
