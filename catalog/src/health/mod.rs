@@ -18,7 +18,7 @@ const MARKER: &str = "_retained";
 pub(crate) const REACHABLE: &str = "_reachable";
 /// The header that holds the [extra fields](CheckDefinition::extra) as JSON. Earlier releases pass it on unchanged.
 pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
-/// How the outputs of checks end whose connection was refused.
+/// The suffixes of check outputs that mean that the connection was refused.
 pub const REFUSALS: [&str; 4] = [
     "connect: connection refused",
     "read: connection refused",
@@ -35,7 +35,7 @@ pub enum HealthCommand {
     Verdicts(Vec<Verdict>),
 }
 
-/// It applies only while its target is unchanged.
+/// The monitors' result for one target. It applies only while that target is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     pub(crate) node: NodeName,

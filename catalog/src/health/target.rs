@@ -13,7 +13,7 @@ const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 /// How long an external node may fail its ping before it is removed.
 const PING_FAILURE_MAX: Duration = Duration::from_secs(72 * 3600);
 
-/// What a target is on its node.
+/// Which part of a node is checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
     /// The node itself.
@@ -39,11 +39,16 @@ impl Test {
     /// The time between two runs, and the timeout of one.
     pub fn timing(&self) -> (Duration, Duration) {
         let seconds = Duration::from_secs;
-        let Self::Check(check) = self else {
-            return if matches!(self, Self::Ping(_)) { (seconds(10), seconds(5)) } else { (seconds(3), seconds(2)) };
-        };
-        let interval = if check.interval.is_zero() { seconds(30) } else { check.interval.max(seconds(1)) };
-        (interval, if check.timeout.is_zero() { interval.min(seconds(10)) } else { check.timeout.min(seconds(60)) })
+        match self {
+            Self::Ping(_) => (seconds(10), seconds(5)),
+            Self::Connect(..) => (seconds(3), seconds(2)),
+            Self::Check(check) => {
+                let interval = if check.interval.is_zero() { seconds(30) } else { check.interval.max(seconds(1)) };
+                let timeout =
+                    if check.timeout.is_zero() { interval.min(seconds(10)) } else { check.timeout.min(seconds(60)) };
+                (interval, timeout)
+            }
+        }
     }
 }
 
@@ -186,12 +191,13 @@ impl Store {
                 let mut check = Check::clone(self.check(&node.name, id)?);
                 let created = check.create_index;
                 let status = check.status;
-                (Test::Check(check.definition.take().filter(|it| is_periodic(it))?), created, check, Some(status))
+                let definition = check.definition.take().filter(|definition| is_periodic(definition))?;
+                (Test::Check(definition), created, check, Some(status))
             }
             Subject::Instance(id) => {
                 let instance = self.service(&node.name, id).filter(|instance| instance.port != 0)?;
-                let status;
-                (status, takes_verdicts) = self.retention.reachability(instance)?;
+                let (status, verdicts_apply) = self.retention.reachability(instance)?;
+                takes_verdicts = verdicts_apply;
                 let check = Check {
                     service_id: instance.id.clone(),
                     service_name: instance.name.clone(),

@@ -18,8 +18,8 @@ pub(super) fn of_node(store: &Store, name: &str, may: &dyn Authorizer) -> (Index
 }
 
 impl Rows {
-    /// Puts what is on nodes near to this one first, by the round trip to be expected. What is equally near keeps its order,
-    /// nodes without a coordinate come last; and if this node has none itself, everything stays as it is.
+    /// Sorts rows by the estimated round-trip time from the node `from`. The sort is stable, and nodes without a
+    /// coordinate come last. If `from` has none, the order is unchanged.
     pub fn sort_by_nearness(&mut self, store: &Store, from: &str) {
         let away = |node: &str| round_trip(store, from, node);
         match self {
@@ -48,7 +48,7 @@ impl Rows {
     }
 }
 
-/// The round trip to be expected between two nodes; the longest there is when one of them has no coordinate.
+/// The estimated round-trip time between two nodes; `Duration::MAX` if either has no coordinate.
 pub(super) fn round_trip(store: &Store, from: &str, to: &str) -> Duration {
     match (store.coordinate(from), store.coordinate(to)) {
         (Some(from), Some(to)) => from.coordinate.round_trip(&to.coordinate),

@@ -1,4 +1,4 @@
-//! What asks for which service, as far as agents have noticed.
+//! The consumers of each service, as reported by agents.
 
 use crate::acl::Authorizer;
 use crate::model::{NodeName, ServiceName};
@@ -6,7 +6,7 @@ use crate::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What asks for a service.
+/// A consumer of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Asker {
     /// Another service.
@@ -15,7 +15,7 @@ pub enum Asker {
     Node(NodeName),
 }
 
-/// What asks for each service, by its folded name. Only what may be seen.
+/// The consumers that the caller may read, by the folded name of the service that they look up.
 pub(super) fn askers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<Asker>> {
     let mut askers: BTreeMap<Arc<str>, BTreeSet<Asker>> = BTreeMap::new();
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
@@ -31,7 +31,8 @@ pub(super) fn askers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, 
     askers
 }
 
-/// Whom a node asks for by the name of `service`: the instance that is known to ask, or the only one that can be meant.
+/// Attributes a lookup of `service` from a node: to the instance `by` if that is known, otherwise to the node's only
+/// other service, otherwise to the node.
 pub(super) fn asker(store: &Store, node: &str, by: &str, service: &str) -> Option<Asker> {
     if !by.is_empty() {
         let asking = store.services.get(node, by)?;

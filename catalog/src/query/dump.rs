@@ -16,7 +16,7 @@ pub struct NodeDump {
     pub services: Vec<Arc<Service>>,
     /// Its own checks and those of its services, by id.
     pub checks: Vec<Arc<Check>>,
-    /// Services on it that ask for others, each with the folded name of one that it asks for.
+    /// Pairs of a service on this node and the folded name of a service that it looks up.
     pub asks: Vec<(ServiceName, Arc<str>)>,
 }
 

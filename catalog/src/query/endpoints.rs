@@ -42,7 +42,7 @@ pub struct EndpointQuery {
 impl EndpointQuery {
     pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Vec<Instance>) {
         let rows = store.endpoints(&self.service, self.origin);
-        // No index records that an instance has stopped serving this name, so that of the whole table stands in.
+        // No index records that an instance has stopped serving this name, so the index of the whole table is used.
         let names = rows.iter().map(|service| services::service_index(store, &service.name, true));
         let index = names.fold(store.services.index.max(store.config_entries().index), Index::max);
         if !may.service_read(&self.service) {

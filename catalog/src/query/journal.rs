@@ -19,7 +19,7 @@ pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer
         let recent = store.journal.of(kind).filter(|entry| entry.unix_ms >= *since_ms);
         let meant = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
         let seen = meant.filter(|entry| is_seen(&entry.event, may));
-        // A key that is written all the time would drive out all else.
+        // Unless the query is narrowed, list each key once: a busy key would hide everything else.
         let told = seen.filter(move |entry| match &entry.event {
             Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
             _ => true,
@@ -33,7 +33,7 @@ pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer
     (store.journal.index(), found)
 }
 
-/// Whether one of its names is this one. A key is also meant by a folder that it is in.
+/// Whether an event mentions this folded name. A key also matches a prefix that ends in `/`.
 fn is_about(event: &Event, about: &str) -> bool {
     let is = |name: &str| *folded(name) == *about;
     match event {

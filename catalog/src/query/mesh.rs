@@ -176,7 +176,7 @@ impl MeshQuery {
         }
     }
 
-    /// The permission to ask it at all. That of a [`Self::Merged`] query is its inner one's.
+    /// Checks the permission to run this query at all. A [`Self::Merged`] query needs that of its inner query.
     pub(crate) fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Right> {
         let entries = store.config_entries();
         let read = |resource, name: &str| may.ask(Access::Read, resource, name);
@@ -229,7 +229,7 @@ fn roots(store: &Store) -> (Index, MeshRows) {
 fn merged(mut rows: Rows, entries: &ConfigEntries, budget: &mut Budget) -> Result<Rows, Overrun> {
     let mut merge = |service: &mut Arc<Service>| {
         let Some(mut proxy) = Proxy::of(service) else { return Ok(()) };
-        // Also what no upstream inherits is copied, which is cheaper than encoding it.
+        // All defaults are copied, even those that no upstream inherits. Copying costs less than encoding.
         budget.charge(|| entries.defaults_weight(proxy.subject(&service.name)) / 8)?;
         let defaults = entries.central_defaults(proxy.subject(&service.name), proxy.upstream_services());
         proxy.try_merge(&defaults).or(Err(Overrun))?;

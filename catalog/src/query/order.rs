@@ -5,17 +5,17 @@ use crate::model::{Locality, folded};
 use crate::store::Store;
 use std::collections::BTreeSet;
 
-/// The weight of an instance whose own is 0: others come before it, nearly always.
+/// Replaces a weight of 0, so that such an instance nearly always comes last.
 const NEXT_TO_NOTHING: f64 = 1e-9;
 /// How much more than an even share of the clients a zone may have to serve alone, in percent.
 const OVERLOAD: u64 = 20;
 
-/// Puts instances into a random order, in which each comes first as often as its weight says. `random(n)` returns a number
-/// below `n`.
+/// A weighted shuffle: an instance comes first with a probability proportional to its weight. `random(n)` returns a
+/// number below `n`.
 pub fn shuffle(instances: &mut [Instance], random: &mut impl FnMut(u64) -> u64) {
     const STEPS: u64 = 1 << 53;
-    // Each waits for a time of its own, the shorter the heavier it is: an exponential distribution (Efraimidis and Spirakis,
-    // 2006). Positive numbers sort as their bits do.
+    // Sort by an exponentially distributed key whose rate is the weight (Efraimidis and Spirakis, 2006). Positive
+    // floats sort as their bits do.
     instances.sort_by_cached_key(|instance| {
         let chance = (random(STEPS) + 1) as f64 / STEPS as f64;
         (-chance.ln() / f64::from(instance.weight()).max(NEXT_TO_NOTHING)).to_bits()
@@ -27,7 +27,7 @@ pub fn are_weighted(instances: &[Instance]) -> bool {
     instances.windows(2).any(|pair| pair[0].weight() != pair[1].weight())
 }
 
-/// Puts the instances on this node first, then those with the shortest way to it.
+/// Puts the instances on this node first, then the others by their estimated round-trip time.
 pub fn bring_near(store: &Store, instances: &mut [Instance], node: &str) {
     let from = folded(node);
     // The node itself comes first, even if its estimated distance to another node is smaller than to itself: heights count
@@ -37,16 +37,15 @@ pub fn bring_near(store: &Store, instances: &mut [Instance], node: &str) {
     });
 }
 
-/// Puts the instances of a zone first if they can serve its clients alone. All zones count as having equally many clients.
+/// Puts the instances of a zone first if they can serve its clients alone, assuming that all zones have equally many
+/// clients.
 pub fn bring_zone(instances: &mut [Instance], own: &Locality) {
     let zone = |instance: &Instance| instance.service.extension.locality.clone();
-    let weight = |instances: &mut dyn Iterator<Item = &Instance>| -> u64 {
-        instances.map(|instance| u64::from(instance.weight())).sum()
-    };
+    let weight = |instance: &Instance| u64::from(instance.weight());
     let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
     let is_own = |instance: &Instance| instance.service.extension.locality.as_ref() == Some(own);
-    let near = weight(&mut instances.iter().filter(|one| is_own(one)));
-    let all = weight(&mut instances.iter());
+    let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
+    let all: u64 = instances.iter().map(weight).sum();
     if near * zones * (100 + OVERLOAD) >= all * 100 {
         instances.sort_by_key(|instance| !is_own(instance));
     }

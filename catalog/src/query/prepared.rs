@@ -51,12 +51,12 @@ pub(super) fn one(store: &Store, id: Uuid, may: &dyn Authorizer) -> (Index, Vec<
 }
 
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
-    // Those without a name are known by their id alone, or to who may see everything.
+    // An unnamed query is protected only by its id, so only callers with `acl:write` may list it.
     let known = store.prepared.rows().values().filter(|query| query.has_rights() || may.acl_write());
     (store.prepared.index, seen(known, may))
 }
 
-/// The query that would be run, filled in.
+/// The query that would be run, with its template rendered.
 pub(super) fn explain(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     let found = resolve(store, name).map(Arc::new);
     (store.prepared.index, seen(found.iter(), may))
@@ -67,9 +67,9 @@ fn seen<'a>(queries: impl Iterator<Item = &'a Arc<PreparedQuery>>, may: &dyn Aut
     queries.filter(seen).map(|query| without_token(query, may)).collect()
 }
 
-/// The query that this name or id refers to, filled in.
+/// The query that this name or id refers to, with its template rendered.
 pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
-    // A query that cannot be filled in is refused before it is proposed.
+    // A template that cannot be rendered is refused before it is proposed.
     store.prepared.resolve(name)?.rendered(name).ok()
 }
 

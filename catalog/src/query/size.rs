@@ -11,9 +11,9 @@ use crate::txn::TxnLook;
 const ROW: usize = 512;
 /// The work of looking at a row that is probably left out, in bytes of a result that take as long.
 const SKIPPED_ROW: usize = 16;
-/// Maximum number of keys that are counted. A prefix with more is taken for the whole table.
+/// Maximum number of keys that are counted. A prefix with more is estimated as the whole table.
 const COUNTED_KEYS_MAX: usize = 16_384;
-/// Maximum cost of a chain that is measured. A larger one is taken for the largest.
+/// Maximum cost of a chain that is measured. A larger one is estimated as [`READ_MAX`].
 const MEASURED_CHAIN_MAX: usize = 256 << 10;
 
 impl Query {

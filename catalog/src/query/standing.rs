@@ -1,4 +1,4 @@
-//! How instances stand: each with its status, since when it has had it, and the check that says so.
+//! The health of instances: each with its status, the time of its last change, and the check that determines it.
 
 use super::{Instance, health, may_read_instance, services};
 use crate::acl::Authorizer;
@@ -12,7 +12,8 @@ use std::sync::Arc;
 pub struct Standing {
     /// The instance.
     pub instance: Instance,
-    /// The check that decides its status: of the worst ones the first to become so; if all pass, the last that began to.
+    /// The check that determines its status: of the worst checks, the one that failed first; if all pass, the one that
+    /// recovered last.
     pub check: Option<Arc<Check>>,
     /// The last changes of that check's status, the oldest first.
     pub history: Vec<Transition>,
@@ -30,7 +31,7 @@ impl Standing {
 pub struct Standings {
     /// The instances.
     pub rows: Vec<Standing>,
-    /// Whether services without a row are as they were, rather than gone.
+    /// Whether this is an incremental result, in which a missing service is unchanged rather than gone.
     pub partial: bool,
 }
 
@@ -45,7 +46,8 @@ pub(super) fn index(store: &Store) -> Index {
         .max(store.retention.index)
 }
 
-/// Every instance, or those of the services that have changed after an index, if they tell the whole difference.
+/// All instances. With `after`, only those of the services that have changed since, if such a result can express all
+/// changes.
 pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: &dyn Authorizer) -> (Index, Standings) {
     let of = |name: &str| {
         let seen = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
@@ -59,7 +61,7 @@ pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: 
         for (name, _) in names.iter().filter(|(_, row)| row.index > after) {
             let before = rows.len();
             rows.extend(of(name));
-            // No row can say that a service has lost its last one.
+            // An incremental result cannot express that a service has no matching instance left.
             if rows.len() == before && store.services.of_name(name).any(|service| may.service_read(&service.name)) {
                 return None;
             }
@@ -67,7 +69,7 @@ pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: 
         Some(Standings { rows, partial: true })
     };
     let whole = || Standings { rows: names.keys().flat_map(|name| of(name)).collect(), partial: false };
-    // Services that are gone, and rights that have changed, leave no index on a service.
+    // A removed service or a change of permissions leaves no index on a service, and so needs a full result.
     let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
     (index(store), after.and_then(changed).unwrap_or_else(whole))
 }

@@ -1,4 +1,4 @@
-//! What is wrong, one entry for each cause: a full disk that touches four services is one thing, not four.
+//! Current problems, one for each cause: a full disk that affects four services is one trouble.
 
 use super::dependencies::{Asker, askers};
 use super::standing::{self, since_ms};
@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A cause, and what suffers from it.
+/// A cause, and what it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     /// Where it is.
@@ -22,16 +22,16 @@ pub struct Trouble {
     pub status: Status,
     /// Since when, in ms since 1970; `None`: that is not known.
     pub since_ms: Option<u64>,
-    /// The services that suffer from what is wrong with a node.
+    /// For a problem of a node, the services on it.
     pub touches: BTreeSet<ServiceName>,
-    /// What asks for the service that is in trouble.
+    /// For a problem of a service, its consumers.
     pub asked_by: BTreeSet<Asker>,
 }
 
 /// Where a trouble comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A check of a node; all else there hangs on it if it is [`SERF_HEALTH`].
+    /// A check of a node. If it is [`SERF_HEALTH`], the node's other checks are not listed.
     Node(Arc<Check>),
     /// Checks of one name in one service.
     Service {
@@ -120,7 +120,7 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
     let mut troubles = Vec::new();
     let mut of_services: BTreeMap<(Arc<str>, &str), Vec<&Arc<Check>>> = BTreeMap::new();
     for check in failing {
-        // What a lost node said last is no news of its own.
+        // The other checks of a failed node are out of date.
         if !is_gossips(check) && lost.contains(&*folded(&check.node)) {
             continue;
         }
@@ -187,7 +187,7 @@ fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Troubl
     })
 }
 
-/// The servers that are not well, unless their nodes are lost, which says it already.
+/// The unhealthy servers, except those whose node has failed, which is a trouble already.
 fn of_servers(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
     let here = store.services.of_name("consul").filter(|server| !lost.contains(&*folded(&server.node)));
     let trouble = |server: &Arc<Service>| {

@@ -7,7 +7,7 @@ use crate::store::{Store, Watch, each};
 use crate::txn::{TxnFault, TxnLook, TxnResult, TxnRow};
 use std::sync::Arc;
 
-/// The index is the highest of what is looked at.
+/// The index is the highest among the rows that are read.
 pub(super) fn run(store: &Store, looks: &[TxnLook], may: &dyn Authorizer) -> (Index, TxnResult) {
     let index = looks.iter().map(|look| index(store, &target(look))).max().unwrap_or_default();
     let seen = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(may)).collect();
@@ -23,7 +23,7 @@ pub(super) fn watch(look: &TxnLook) -> Watch {
     }
 }
 
-/// Where an operation looks.
+/// What an operation reads.
 enum Target<'a> {
     Key(&'a str),
     Tree(&'a str),
@@ -58,7 +58,7 @@ fn index(store: &Store, target: &Target<'_>) -> Index {
     }
 }
 
-/// That something is missing is told only to those who would see it.
+/// Hides a failure from a caller who may not read its target: it would reveal whether the row exists.
 fn hidden(fault: TxnFault, target: &Target<'_>, may: &dyn Authorizer) -> Result<Vec<TxnRow>, TxnFault> {
     let seen = match target {
         Target::Key(key) => may.key_read(key),

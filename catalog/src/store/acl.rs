@@ -1,4 +1,4 @@
-//! The tables of access control, their rules, and what a token gives.
+//! The ACL tables, their constraints, and the permissions that a token resolves to.
 
 use super::apply::Change;
 use super::{Outcome, Refusal, Store, Watch};
@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Policies, roles, tokens, auth methods and binding rules, with what finds them.
+/// Policies, roles, tokens, auth methods and binding rules, with their secondary indexes.
 #[derive(Clone, Default, PartialEq)]
 pub struct Acl {
     pub(crate) policies: OrdMap<Uuid, Arc<AclPolicy>>,
@@ -20,13 +20,13 @@ pub struct Acl {
     pub(crate) tokens: OrdMap<Uuid, Arc<Token>>,
     pub(super) spellings: OrdMap<Uuid, Arc<TokenSpelling>>,
     digests: OrdMap<[u8; 32], Uuid>,
-    /// Those that end, by when.
+    /// The accessors of expiring tokens, by their expiry in Unix ms.
     ends: OrdMap<(u64, Uuid), ()>,
     pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
     pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
-    /// Last time anything came, went or changed.
+    /// The index of the last change to any of these tables.
     pub(crate) index: Index,
-    /// When the first token that may do everything was made.
+    /// The index at which the bootstrap token was created.
     pub(crate) bootstrapped: Index,
 }
 
@@ -50,7 +50,7 @@ pub enum AclRefusal {
     SecretTaken,
     /// What was to be changed or deleted is not there.
     Missing(AclKey),
-    /// There has been a first token since this index.
+    /// ACLs were already bootstrapped at this index.
     Bootstrapped(Index),
 }
 
@@ -58,12 +58,12 @@ impl Acl {
     /// The feature level from which the catalog can have access control.
     pub const LEVEL: u32 = 3;
 
-    /// Whether the rows that every datacenter has were made.
+    /// Whether the ACL system is initialized, that is, the built-in policies exist.
     pub fn is_founded(&self) -> bool {
         self.policies.contains_key(&AclPolicy::MANAGEMENT)
     }
 
-    /// When the first token that may do everything was made; 0: never.
+    /// The index at which the bootstrap token was created; 0 if it never was.
     pub const fn bootstrapped(&self) -> Index {
         self.bootstrapped
     }
@@ -152,13 +152,13 @@ impl Acl {
         self.bindings.get(&id)
     }
 
-    /// The accessors of tokens that have ended at this Unix time in ms.
+    /// The accessors of the tokens that have expired by this Unix time in ms.
     pub fn ended(&self, now_ms: u64) -> impl Iterator<Item = Uuid> {
         self.ends.keys().take_while(move |(end, _)| *end <= now_ms).map(|(_, accessor)| *accessor)
     }
 
-    /// The policies that these grants come to in this datacenter, those of roles included. Rules that were never written
-    /// come as policies without an index.
+    /// The policies that these grants resolve to in this datacenter, including those of roles. Identities and templates
+    /// yield synthetic policies, which have no index.
     pub fn expanded(&self, grants: &Grants, datacenter: &str) -> Vec<Arc<AclPolicy>> {
         let roles = grants.roles.iter().filter_map(|id| self.role(*id)).map(|role| &role.grants);
         let mut found: Vec<Arc<AclPolicy>> = Vec::new();
@@ -174,7 +174,8 @@ impl Acl {
         found
     }
 
-    /// What these grants allow in this datacenter. `open`: whether that is allowed which no rule is about.
+    /// The permissions of these grants in this datacenter. `open` is the default policy: whether to allow what no rule
+    /// matches.
     pub fn rights(&self, grants: &Grants, datacenter: &str, open: bool) -> Rights {
         let policies = self.expanded(grants, datacenter);
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
@@ -202,8 +203,12 @@ impl Acl {
                 self.spellings.insert(token.accessor, spelling);
                 self.insert(AclRow::Token(token));
             }
-            AclRow::Method(method) => drop(self.methods.insert(Arc::from(&*method.name), method)),
-            AclRow::Binding(binding) => drop(self.bindings.insert(binding.id, binding)),
+            AclRow::Method(method) => {
+                self.methods.insert(Arc::from(&*method.name), method);
+            }
+            AclRow::Binding(binding) => {
+                self.bindings.insert(binding.id, binding);
+            }
         }
     }
 
@@ -211,14 +216,14 @@ impl Acl {
     pub(super) fn remove(&mut self, key: &AclKey) -> bool {
         match key {
             AclKey::Policy(id) => {
-                let old = self.policies.remove(id);
-                old.iter().for_each(|policy| release_name(&mut self.policy_names, &policy.name, *id));
-                old.is_some()
+                let Some(policy) = self.policies.remove(id) else { return false };
+                release_name(&mut self.policy_names, &policy.name, *id);
+                true
             }
             AclKey::Role(id) => {
-                let old = self.roles.remove(id);
-                old.iter().for_each(|role| release_name(&mut self.role_names, &role.name, *id));
-                old.is_some()
+                let Some(role) = self.roles.remove(id) else { return false };
+                release_name(&mut self.role_names, &role.name, *id);
+                true
             }
             AclKey::Token(accessor) => {
                 self.spellings.remove(accessor);
@@ -233,11 +238,13 @@ impl Acl {
     fn remove_token(&mut self, accessor: Uuid) -> bool {
         let Some(token) = self.tokens.remove(&accessor) else { return false };
         self.digests.remove(&token.digest);
-        token.expires_ms.map(|end| self.ends.remove(&(end, accessor)));
+        if let Some(end) = token.expires_ms {
+            self.ends.remove(&(end, accessor));
+        }
         true
     }
 
-    /// The row that a new one takes the place of.
+    /// The row with this key. A token comes without its spelling.
     pub(super) fn get(&self, key: &AclKey) -> Option<AclRow> {
         match key {
             AclKey::Policy(id) => self.policy(*id).cloned().map(AclRow::Policy),
@@ -248,7 +255,7 @@ impl Acl {
         }
     }
 
-    /// Names and secrets belong to one row.
+    /// Checks that no other row has the same name or secret.
     fn check_unique(&self, row: &AclRow) -> Result<(), AclRefusal> {
         match row {
             AclRow::Policy(policy) if self.policy_named(&policy.name).is_some_and(|other| other.id != policy.id) => {
@@ -274,7 +281,7 @@ fn release_name(names: &mut OrdMap<Arc<str>, Uuid>, name: &str, holder: Uuid) {
     }
 }
 
-/// The rules of identities and templates, as policies.
+/// The synthetic policies of identities and templates.
 fn unwritten(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
     use crate::acl::PolicyTemplate as T;
     let services = grants.services.iter().map(|of| (T::Service, &of.service, of.datacenters.clone()));
@@ -295,7 +302,7 @@ fn unwritten(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
     })
 }
 
-/// Rules as a policy has them, one per line.
+/// Formats rules as the text of a policy, one per line.
 pub fn written(rules: &[Rule]) -> String {
     rules.iter().map(|rule| format!("{rule}\n")).collect()
 }
@@ -308,7 +315,7 @@ pub(super) fn built_in() -> [AclPolicy; 2] {
     ]
 }
 
-/// A policy that gives the same for everything.
+/// A policy that grants one level of access to every resource.
 fn for_everything(id: Uuid, name: &str, level: Level) -> AclPolicy {
     let rules: Vec<Rule> = Resource::ALL.into_iter().map(|resource| Rule::every(resource, level)).collect();
     let what = if level == Level::Write { "read and write" } else { "read-only" };
@@ -350,7 +357,7 @@ impl Store {
         done.map_or_else(|refusal| Outcome::Refused(Refusal::Acl(refusal)), Outcome::Acl)
     }
 
-    /// What every datacenter has. What is there already stays.
+    /// Creates the built-in policies and the anonymous token, unless they exist.
     fn found_acl(&mut self, anonymous: [u8; 32], now_ms: u64, change: &mut Change) {
         let token = Token {
             accessor: Token::ANONYMOUS,
@@ -397,7 +404,8 @@ impl Store {
         Ok(row)
     }
 
-    /// What a login gave goes with its auth method, as do the rules about it.
+    /// Returns whether the row existed. Deleting an auth method also deletes its binding rules and the tokens of its
+    /// logins.
     pub(super) fn delete_acl(&mut self, key: &AclKey, change: &mut Change) -> bool {
         if !self.acl.remove(key) {
             return false;

@@ -1,4 +1,5 @@
-//! Refuses a write that costs too much before it enters the log, from where every server applies it, at every start.
+//! Refuses an expensive write before it enters the log. Once there, every server would apply it, and again at every
+//! start.
 
 use super::register::instance_id;
 use super::{Refusal, Store};
@@ -61,8 +62,8 @@ impl Store {
         }
     }
 
-    /// Each check has a copy of the tags of its service, whichever of the two is written later, and each new check
-    /// copies the list of its instance. Rows come with their node.
+    /// Bounds the cost of copying: each check holds a copy of its service's tags, and adding a check copies its
+    /// instance's list of checks. Each row is passed with the name of its node.
     fn check_tag_cost<'a>(
         &self,
         services: impl Iterator<Item = (&'a str, &'a Service)>,
@@ -90,11 +91,12 @@ impl Store {
                 cost += size + listed;
                 cost <= WRITE_MAX && listed.saturating_mul(size) <= ENTRY_MAX
             });
-        fits.then_some(()).ok_or_else(|| {
-            Invalid(
-                "there are too many checks, or the tags of their service are too large to repeat in each; use fewer"
-                    .to_owned(),
-            )
-        })
+        if fits {
+            return Ok(());
+        }
+        Err(Invalid(
+            "there are too many checks, or the tags of their service are too large to repeat in each; use fewer"
+                .to_owned(),
+        ))
     }
 }

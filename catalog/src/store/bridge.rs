@@ -1,4 +1,4 @@
-//! Applies the steps of a move from Consul.
+//! Applies the steps of a migration from Consul.
 
 use super::apply::Change;
 use super::sessions::SessionRow;
@@ -17,7 +17,7 @@ impl Store {
         self.bridge.as_ref()
     }
 
-    /// Whether keys and the other data of a move have their home in Consul.
+    /// Whether Consul is still the source of truth for keys and the other migrated data.
     pub fn defers_to_consul(&self) -> bool {
         self.bridge().is_some_and(|bridge| !matches!(bridge.phase, Phase::Finished(_) | Phase::Closed))
     }
@@ -80,20 +80,24 @@ impl Store {
             bridge.index = change.index;
         }
         let sessions: Vec<_> = self.sessions.iter().cloned().collect();
-        // Consul does not say how long a delay still runs.
+        // Consul does not report the remaining lock-delay, so the longest one is assumed.
         let delay =
             sessions.iter().map(|session| session.lock_delay).fold(LOCK_DELAY, Duration::max).min(LOCK_DELAY_MAX);
         for key in delayed {
             self.delays.insert(key.as_str().into(), self.time_ms.saturating_add(delay.as_secs() * 1000));
         }
-        sessions.into_iter().for_each(|session| self.adopt_session(Arc::unwrap_or_clone(session), change));
+        for session in sessions {
+            self.adopt_session(Arc::unwrap_or_clone(session), change);
+        }
         Ok(())
     }
 
     /// Binds a session to its agent's own check, and ends it if its node or a check has failed here.
     fn adopt_session(&mut self, mut session: Session, change: &mut Change) {
         let checks = session.node_checks.iter_mut().chain(session.service_checks.iter_mut().map(|check| &mut check.id));
-        checks.filter(|id| id.as_str() == MIRROR).for_each(|id| *id = CheckId::from(SERF_HEALTH));
+        for id in checks.filter(|id| id.as_str() == MIRROR) {
+            *id = CheckId::from(SERF_HEALTH);
+        }
         self.sessions.remove(session.id);
         let id = session.id;
         let is_valid = self.admit_session(&session).is_ok();

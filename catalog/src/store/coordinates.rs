@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Coordinates {
     rows: OrdMap<Arc<str>, Arc<NodeCoordinate>>,
-    /// Last change of any.
+    /// The index of the table's last change.
     pub(crate) index: Index,
 }
 
@@ -49,7 +49,7 @@ impl Store {
         change.touch(Watch::Coordinates);
     }
 
-    /// The node is gone.
+    /// Removes the coordinate of a node that is being removed.
     pub(super) fn displace_node(&mut self, key: &str, change: &mut Change) {
         if self.coordinates.remove(key).is_some() {
             self.coordinates.index = change.index;

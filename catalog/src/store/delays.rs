@@ -12,7 +12,7 @@ const REAPED_AT_ONCE: usize = 256;
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Delays {
     rows: OrdMap<Arc<str>, u64>,
-    /// The same, the first to end first.
+    /// The same rows, ordered by their end.
     by_end: OrdSet<(u64, Arc<str>)>,
 }
 
@@ -40,7 +40,7 @@ impl Delays {
         }
     }
 
-    /// Drops what is over by log time, so every server drops the same at the same command.
+    /// Removes expired delays. Log time decides, so every server removes the same ones at the same command.
     pub(crate) fn reap(&mut self, now_ms: u64) {
         for _ in 0..REAPED_AT_ONCE {
             let Some(first) = self.by_end.get_min().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else {

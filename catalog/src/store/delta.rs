@@ -29,7 +29,8 @@ pub struct Delta {
 struct Version {
     /// A hash of the changes that led to it. The first one is a digest.
     id: u64,
-    /// Its second name, if a reader has got it whole: computing that takes every row.
+    /// The fingerprint of its rows, by which readers may also name it. Computing it reads every row, so it is set only
+    /// when a reader has fetched the whole version.
     fingerprint: Option<u64>,
     /// The nodes in which it differs from the version before.
     nodes: Vec<Arc<str>>,
@@ -40,7 +41,7 @@ struct Version {
 pub struct PartHistory {
     scope: Scope,
     nodes: NodeVersions,
-    /// What changes the part without changing a node.
+    /// The inputs other than nodes: the feature level and, for a prepared query, the index of that table.
     basis: (u32, Option<Index>),
     /// A hash of the rows of each node in the part.
     digests: BTreeMap<Arc<str>, u64>,
@@ -99,8 +100,8 @@ impl PartHistory {
         }
     }
 
-    /// What a reader with this version lacks of `whole`, the state of the last [`Self::advance`]. `None` if the version is
-    /// not known here.
+    /// The delta from `version` to `whole`, which must be the store of the last [`Self::advance`]. `None` if the
+    /// version is unknown.
     pub fn delta(&self, version: u64, whole: &Store, may: &dyn Authorizer) -> Option<Delta> {
         let at = self.versions.iter().rposition(|known| known.id == version || known.fingerprint == Some(version))?;
         let later = self.versions.range(at + 1..);
@@ -128,7 +129,7 @@ fn basis(whole: &Store, scope: &Scope) -> (u32, Option<Index>) {
     (whole.feature_level, matches!(scope, Scope::Prepared(_)).then_some(whole.prepared.index))
 }
 
-/// Changes with every row of a node in a part; `None` if the part lacks the node.
+/// A hash of the modify indexes of a node's rows in a partial store; `None` if the node is not in it.
 pub(super) fn digest(part: &Store, node: &str) -> Option<u64> {
     let hash = |id: &str, index: Index| mix(mix(0, crc32c::crc32c(id.as_bytes()).into()), index.0);
     let own = hash(node, part.nodes.get(node)?.node.modify_index);
@@ -146,9 +147,13 @@ impl Store {
     pub fn apply_delta(&mut self, nodes: &[Arc<str>], rows: &Self) {
         for node in nodes {
             let services: Vec<_> = self.services.of_node(node).map(|service| service.id.folded()).collect();
-            services.iter().for_each(|id| drop(self.services.remove(node, id)));
+            for id in &services {
+                self.services.remove(node, id);
+            }
             let checks: Vec<_> = self.checks.of_node(node).map(|check| check.id.folded()).collect();
-            checks.iter().for_each(|id| drop(self.checks.remove(node, id)));
+            for id in &checks {
+                self.checks.remove(node, id);
+            }
             self.nodes.remove(node);
             self.coordinates.remove(node);
         }

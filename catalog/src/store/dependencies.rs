@@ -1,4 +1,4 @@
-//! Which services are asked for from where, as agents have noticed.
+//! Which node or instance looks up which service, as reported by agents.
 
 use super::apply::Change;
 use super::key::{Key, Parts, at};
@@ -9,18 +9,18 @@ use imbl::OrdMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Log time in ms for which a dependency counts after an agent has told of it. Agents repeat what is still asked for twice as
-/// often.
+/// How long a dependency stays valid after it was reported, in ms of log time. Agents repeat their reports at half this
+/// interval.
 const KEPT_MS: u64 = 24 * 3600 * 1000;
 /// Maximum number of dependencies of one node. Before [`EVICTION_LEVEL`], further ones are ignored.
 const OF_NODE_MAX: usize = 512;
 
-/// When each dependency was told last, in log time: by node, the id of the instance that asks, or an empty text if only the
-/// node is known, and the service that is asked for.
+/// The log time at which each dependency was last reported. The key is the node, the id of the consuming instance
+/// (empty if only the node is known), and the service that it looks up.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Dependencies {
     rows: OrdMap<Key<3>, u64>,
-    /// When one came or went last.
+    /// The index at which a dependency was last added or removed.
     pub(crate) index: Index,
 }
 
@@ -33,7 +33,7 @@ impl Dependencies {
         &self.rows
     }
 
-    /// Those that count at this log time: node, asking instance, and service.
+    /// The keys of the dependencies that are valid at this log time.
     pub(crate) fn iter(&self, now_ms: u64) -> impl Iterator<Item = &[Arc<str>; 3]> {
         self.rows.iter().filter(move |(_, told_ms)| counts(**told_ms, now_ms)).map(|(key, _)| &key.0)
     }
@@ -47,7 +47,7 @@ impl Dependencies {
         self.rows.insert(Key(names), told_ms);
     }
 
-    /// Removes those of a node that were told last before this log time, and returns whether there were any.
+    /// Removes a node's dependencies that were last reported before this log time. Returns whether there were any.
     fn forget(&mut self, node: &str, before_ms: u64) -> bool {
         let old = self.under(node).filter(|(_, told_ms)| **told_ms < before_ms);
         let old: Vec<Key<3>> = old.map(|(key, _)| key.clone()).collect();
@@ -69,7 +69,7 @@ const fn counts(told_ms: u64, now_ms: u64) -> bool {
 }
 
 impl Store {
-    /// Takes what is asked for on a node.
+    /// Records the dependencies that a node's agent has reported.
     pub(super) fn depend(&mut self, node: &NodeName, on: &[Dependency], change: &mut Change) -> Result<(), Refusal> {
         let key = node.folded();
         let now_ms = self.time_ms;
@@ -127,7 +127,7 @@ impl Store {
         full.filter(drops_live).map(|rows| &rows[0][0]).collect()
     }
 
-    /// The node is gone.
+    /// Removes the dependencies of a node that is being removed.
     pub(super) fn forget_dependencies(&mut self, node: &str, change: &mut Change) {
         let changed = self.dependencies.forget(node, u64::MAX);
         self.dependencies_changed(changed, change);

@@ -17,6 +17,7 @@ fn key_of(instance: &Arc<Service>) -> Key<2> {
     Key([instance.node.folded(), instance.id.folded()])
 }
 
+/// The state that one check gives its instance.
 fn state_of(check: &Arc<Check>) -> State {
     match check.status {
         Status::Passing => State::Passing,
@@ -90,14 +91,16 @@ impl Store {
         Some(Arc::new(Check::marker(instance, self.retention.row(instance)?.retained?)))
     }
 
-    /// Notes a change of an instance or its checks. The empty ID stands for all on the node.
+    /// Queues an instance and its proxies for [`Self::update_retention`], after a change of it or its checks. An empty
+    /// `id` queues all instances on the node.
     pub(super) fn health_changed(&self, node: &str, id: &str, service: &str, change: &mut Change) {
         if self.retention.settings.is_empty() {
             return;
         }
         let node = folded(node);
         if id.is_empty() {
-            return change.instances.extend(self.services.of_node(&node).map(key_of));
+            change.instances.extend(self.services.of_node(&node).map(key_of));
+            return;
         }
         change.instances.extend(self.services.in_mesh_on(&folded(service), &node).map(key_of));
         change.instances.push(Key([node.into(), folded(id).into()]));
@@ -126,14 +129,15 @@ impl Store {
             None => self.retention.settings.remove(&name),
         };
         self.retention.index = change.index;
-        // Troubles watch it.
+        // The troubles query depends on these settings, and waits on this watch.
         change.touch(Watch::Conditions);
         change.instances.extend(self.services.of_name(&name).chain(self.services.in_mesh(&name)).map(key_of));
         change.pools.extend([false, true].map(|of_proxies| PoolKey { service: Arc::clone(&name), of_proxies }));
     }
 
     /// Removes the monitors' check of an instance that they no longer test.
-    fn remove_unused_probe(&mut self, key @ Key([node, id]): &Key<2>, change: &mut Change) {
+    fn remove_unused_probe(&mut self, key: &Key<2>, change: &mut Change) {
+        let Key([node, id]) = key;
         let Some(probe) = self.checks.of_instance(node, id).iter().find(|check| check.is_reachability()) else {
             return;
         };
@@ -151,8 +155,10 @@ impl Store {
         Proxy::destination_of(instance).and_then(|name| pool(&name, true)).or_else(|| pool(&instance.name, false))
     }
 
-    /// What remains of a removed instance. It can be retained again if it returns with its node.
-    fn departed(&self, key @ Key([node, _]): &Key<2>) -> Option<Row> {
+    /// The row of a removed instance. It is kept only if the node was removed too, so that the instance can be retained
+    /// again when its agent returns.
+    fn departed(&self, key: &Key<2>) -> Option<Row> {
+        let Key([node, _]) = key;
         let mut row = self.retention.rows.get(key)?.clone();
         if row.has_departed() {
             return Some(row);
@@ -166,8 +172,9 @@ impl Store {
         (row.has_passed && self.node(node).is_none()).then_some(row)
     }
 
-    /// The row that an instance should have now.
-    fn assess(&self, key @ Key([node, id]): &Key<2>, change: &Change) -> Option<Row> {
+    /// Computes an instance's retention row from its checks and its previous row.
+    fn assess(&self, key: &Key<2>, change: &Change) -> Option<Row> {
+        let Key([node, id]) = key;
         let Some(instance) = self.services.get(node, id) else { return self.departed(key) };
         let pool = self.pool_of(instance)?;
         let own = self.checks.of_instance(node, id);
@@ -177,19 +184,23 @@ impl Store {
             && instance.kind == ServiceKind::ConnectProxy
             && let Some(proxy) = Proxy::of(instance)
         {
-            // Its alias check does not say why the service fails.
+            // A proxy's alias check does not show why its service fails, so the service's own checks are read.
             let states = self.checks.of_instance(node, &folded(&proxy.destination_service_id)).iter().map(state_of);
             state = states.filter(|state| *state >= State::Closed).fold(state, State::max);
         }
-        let mut row = self.retention.rows.get(key).filter(|old| old.pool == pool).cloned().unwrap_or_else(|| {
-            let failing = checks().filter(|check| check.status != Status::Passing);
-            let mut histories = failing.map(|check| self.history.of(node, &folded(&check.id)));
-            let since_ms = histories.clone().filter_map(|history| Some(history.last()?.unix_ms)).min();
-            let failed_ms = since_ms.map(|unix_ms| unix_ms.saturating_sub(self.clock()).min(self.time_ms));
-            let has_passed = instance.create_index != change.index
-                && histories.all(|history| history.iter().any(|earlier| earlier.status == Status::Passing));
-            Row { pool, state, has_passed, failed_ms, ..Row::default() }
-        });
+        let mut row = match self.retention.rows.get(key) {
+            Some(old) if old.pool == pool => old.clone(),
+            _ => {
+                // The instance is new to this pool: reconstruct its past from the history of its failing checks.
+                let failing = checks().filter(|check| check.status != Status::Passing);
+                let mut histories = failing.map(|check| self.history.of(node, &folded(&check.id)));
+                let since_ms = histories.clone().filter_map(|history| Some(history.last()?.unix_ms)).min();
+                let failed_ms = since_ms.map(|unix_ms| unix_ms.saturating_sub(self.clock()).min(self.time_ms));
+                let has_passed = instance.create_index != change.index
+                    && histories.all(|history| history.iter().any(|earlier| earlier.status == Status::Passing));
+                Row { pool, state, has_passed, failed_ms, ..Row::default() }
+            }
+        };
         let has_returned = row.has_departed();
         match (std::mem::replace(&mut row.state, state), state) {
             (_, State::Passing | State::Maintenance) => row.reachability = None,
@@ -203,7 +214,8 @@ impl Store {
             }
             _ => {}
         }
-        // Some clients register a service first, and its checks later.
+        // Some clients register a service first and its checks later. The time without checks must not count as having
+        // passed.
         if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !check.is_reachability()) {
             row.has_passed &= has_returned;
         }
@@ -219,7 +231,9 @@ impl Store {
 
     fn edit_row(&mut self, key: &Key<2>, change: &mut Change, edit: impl FnOnce(&mut Row)) {
         let mut row = self.retention.rows.get(key).cloned();
-        row.as_mut().map(edit);
+        if let Some(row) = &mut row {
+            edit(row);
+        }
         self.put_row(key, row, change);
     }
 
@@ -244,6 +258,8 @@ impl Store {
         }
     }
 
+    /// Recomputes the rows of the queued instances, ends the retentions that are due, and rebalances the affected
+    /// pools.
     pub(super) fn update_retention(&mut self, change: &mut Change) {
         let mut instances = std::mem::take(&mut change.instances);
         instances.sort_unstable();
@@ -264,7 +280,7 @@ impl Store {
     }
 
     pub(super) fn apply_health(&mut self, command: &HealthCommand, change: &mut Change) {
-        // Every entry ends the retentions that are due.
+        // `Expire` needs no work here: every entry ends the retentions that are due.
         let HealthCommand::Verdicts(verdicts) = command else { return };
         if !self.has_had_monitors() {
             self.retention.first_verdict = change.index;
@@ -275,13 +291,15 @@ impl Store {
         }
     }
 
-    fn apply_verdict(&mut self, Verdict { node, subject, target: id, decision }: &Verdict, change: &mut Change) {
+    fn apply_verdict(&mut self, verdict: &Verdict, change: &mut Change) {
+        let Verdict { node, subject, target: id, decision } = verdict;
         let target = self.target(node, subject.clone()).filter(|target| target.id() == *id && target.takes_verdicts());
         let Some(target) = target else { return };
         let check = target.check();
         let node = node.folded();
         let key = Key([Arc::clone(&node), check.service_id.folded()]);
         let is_probed = |row: &Row| self.retention.settings_of(&row.pool).is_probed;
+        // Without `lictor-probe`, a verdict on an address only affects retention, and creates no check.
         if matches!(subject, Subject::Instance(_)) && !self.retention.rows.get(&key).is_some_and(is_probed) {
             let status = if let Decision::Status(status, _) = decision { Some(*status) } else { None };
             self.edit_row(&key, change, |row| row.reachability = status);

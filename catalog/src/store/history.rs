@@ -18,7 +18,7 @@ pub(crate) struct History {
     rows: OrdMap<Key<2>, Arc<[Transition]>>,
 }
 
-/// As much of an output as is kept.
+/// Truncates an output to the length that is stored.
 pub(super) fn beginning(output: &str) -> &str {
     &output[..output.floor_char_boundary(OUTPUT_MAX)]
 }

@@ -1,4 +1,4 @@
-//! The journal: what has changed lately. It is part of the store, so that every server tells the same, also after a restart.
+//! The journal of recent changes. It is part of the store, so that every server reports the same, also after a restart.
 
 use super::apply::Change;
 use super::history::beginning;
@@ -10,10 +10,11 @@ use crate::model::{
 use imbl::Vector;
 use std::sync::Arc;
 
-/// Maximum number of entries that are kept of one kind, so that busy keys do not drive out all else.
+/// Maximum number of entries of one kind. A limit for each kind keeps busy keys from evicting everything else.
 const ENTRIES_MAX: usize = 2_000;
 
-/// Maximum length in bytes of a key that is told. Longer ones would take much memory, and no prefix of them may stand for them.
+/// Maximum length in bytes of a key in the journal. Longer keys are left out: they would take too much memory, and a
+/// truncated key would name another one.
 const KEY_MAX: usize = 1024;
 
 /// Entries by kind, the oldest first.
@@ -35,12 +36,12 @@ impl Journal {
         self.0.clone().into_iter().flatten()
     }
 
-    /// When the newest entry of one kind came.
+    /// The index of the newest entry of one kind.
     pub(crate) fn index_of(&self, kind: EventKind) -> Index {
         self.of(kind).next().map_or(Index(0), |entry| entry.index)
     }
 
-    /// When the newest entry came.
+    /// The index of the newest entry.
     pub(crate) fn index(&self) -> Index {
         EventKind::ALL.map(|kind| self.index_of(kind)).into_iter().max().unwrap_or_default()
     }
@@ -55,7 +56,8 @@ impl Journal {
 }
 
 impl Store {
-    /// Writes into the journal. What earlier levels do with an entry never changes, so they have none.
+    /// Appends an event. Below [`JOURNAL_LEVEL`] it does nothing, since the effect of an entry at a released level must
+    /// not change.
     pub(super) fn note(&mut self, change: &mut Change, event: impl FnOnce() -> Event) {
         if self.feature_level < JOURNAL_LEVEL {
             return;
@@ -88,7 +90,8 @@ impl Store {
         });
     }
 
-    /// If this check stands for maintenance, notes its beginning or end as a change of status, with the reason as output.
+    /// If this is a maintenance check, records the start or end of maintenance as a change of status, with the reason
+    /// as its output.
     pub(super) fn note_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
         if self.feature_level >= CONDITIONS_LEVEL && check.id.is_maintenance() {
             self.note_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
@@ -104,7 +107,7 @@ impl Store {
         })
     }
 
-    /// Takes what the leader sees of a server, unless that is what it saw last. To lead is told each time.
+    /// Records a server's state as the leader sees it, if it has changed. `Leads` is recorded every time.
     pub(super) fn report_server(&mut self, node: &NodeName, state: ServerState, change: &mut Change) {
         if state == ServerState::Leads || self.server_state(node).is_none_or(|(last, _)| last != state) {
             self.note(change, || Event::Server { node: node.clone(), state });

@@ -23,7 +23,7 @@ pub(super) enum NotLocked {
     NoSession,
     /// Another session holds it.
     Held,
-    /// Its last holder ended a short while ago.
+    /// Its lock-delay is still running.
     Delayed,
 }
 
@@ -140,7 +140,8 @@ impl Store {
         Some(definition.extra().get("SessionName")?.as_str()?.to_owned())
     }
 
-    /// A check that turns critical may end further sessions.
+    /// Updates the checks of type `session` for the sessions that this entry has created or ended. This loops, because
+    /// a check that turns critical may end further sessions.
     pub(super) fn update_session_checks(&mut self, change: &mut Change) {
         while let Some(node) = change.sessions.last().map(|session| session.node.clone()) {
             let by_name = |session: &Arc<Session>| (session.name.clone(), session.id);
@@ -148,8 +149,10 @@ impl Store {
                 change.sessions.extract_if(.., |one| one.node == node).map(|one| by_name(&one)).collect();
             let node = node.folded();
             let checks: Vec<_> = self.checks.of_sessions(&node).cloned().collect();
-            let live: BTreeMap<_, _> =
-                self.sessions.of_node(&node).take_while(|_| !checks.is_empty()).map(by_name).collect();
+            if checks.is_empty() {
+                continue;
+            }
+            let live: BTreeMap<_, _> = self.sessions.of_node(&node).map(by_name).collect();
             for check in checks {
                 let Some((name, id)) = self.session_name_of(&check).and_then(|name| changed.get_key_value(&name))
                 else {

@@ -37,7 +37,7 @@ pub(crate) struct Mesh {
 }
 
 impl Mesh {
-    /// Judged by the header of a snapshot alone.
+    /// Whether the mesh was ever used. This reads only a field of the snapshot's header.
     pub(super) const fn is_used(&self) -> bool {
         self.entries.index.0 > 0
     }
@@ -183,7 +183,7 @@ impl Store {
         if is_needed {
             let offset = self.mesh.next_offset();
             self.mesh.addresses.insert(Arc::clone(name), offset);
-            // Instances show it, and may be older than the feature level.
+            // Instances are read with this address, and may have been registered before the feature level allowed it.
             for service in self.services.in_mesh(name).cloned().collect::<Vec<_>>() {
                 self.bump_service(service.name.folded(), change);
                 self.bump_node(&service.node.folded(), change);

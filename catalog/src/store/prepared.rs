@@ -15,11 +15,11 @@ pub(crate) struct Prepared {
     /// Those with a name, and the one template without.
     by_name: OrdMap<Arc<str>, Uuid>,
     by_session: OrdSet<(Uuid, Uuid)>,
-    /// Last time one came, went or changed.
+    /// The index of the table's last change.
     pub(crate) index: Index,
 }
 
-/// The name it is found by, if it is found by name at all.
+/// A query's key in `by_name`, if it has one.
 fn key(query: &PreparedQuery) -> Option<Arc<str>> {
     let known = !query.name.is_empty() || query.is_template();
     known.then(|| Arc::from(&*folded(&query.name)))
@@ -113,7 +113,8 @@ impl Store {
         }
     }
 
-    /// Consul has checked it. A query whose name it has taken is copied again, if it still exists there.
+    /// Copies a query from Consul, which has validated it. Another query with the same name is removed; it is copied
+    /// again if it still exists there.
     pub(super) fn copy_prepared(&mut self, id: Uuid, query: Option<&PreparedQuery>, change: &mut Change) {
         let create_index = self.prepared.remove(id).map_or(change.index, |old| old.create_index);
         if let Some(query) = query {

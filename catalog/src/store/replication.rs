@@ -25,6 +25,11 @@ fn without_key(authority: &Authority) -> Authority {
     Authority { key: Bytes::new(), ..authority.clone() }
 }
 
+fn drop_keys(intermediates: &mut [Intermediate]) {
+    for intermediate in intermediates {
+        intermediate.authority = Arc::new(without_key(&intermediate.authority));
+    }
+}
 impl Store {
     /// Present if this datacenter copies a primary.
     pub fn replication(&self) -> Option<&Replication> {
@@ -86,7 +91,9 @@ impl Store {
             (ReplicationCommand::Apply { restore, base, version, changes }, Some(current))
                 if *restore == self.restored && *base == current.version =>
             {
-                changes.iter().for_each(|shared| self.copy_row(shared, change));
+                for shared in changes {
+                    self.copy_row(shared, change);
+                }
                 let cluster = version.map(|version| version.cluster).or(current.cluster);
                 Some(Replication { cluster, version: *version, ..current })
             }
@@ -95,7 +102,7 @@ impl Store {
                 Some(current)
             }
             (ReplicationCommand::Stop, Some(current)) => {
-                // Otherwise anyone could ask for a first management token, although the copied ones exist.
+                // Otherwise anyone could request a bootstrap token, although copied management tokens exist.
                 if current.version.is_some() && self.acl.is_founded() && self.acl.bootstrapped == Index(0) {
                     self.acl.bootstrapped = change.index;
                 }
@@ -146,22 +153,19 @@ impl Store {
         self.set_intermediate(intermediate, &roots.active.signing);
     }
 
-    /// Drops its credentials, and the key of the intermediate that it has signed.
+    /// Drops the external provider's credentials, and the key of the intermediate that it has signed.
     pub(super) fn forget_provider(&mut self) {
         if self.mesh.provider.take().is_some() {
             self.mesh.provider_index = Index(0);
-            self.secondary
-                .intermediates
-                .iter_mut()
-                .for_each(|old| old.authority = Arc::new(without_key(&old.authority)));
+            drop_keys(&mut self.secondary.intermediates);
         }
     }
 
-    /// `None` keeps the present one.
+    /// Adds an intermediate, if one is given, and gives the newest one these signing settings.
     pub(super) fn set_intermediate(&mut self, intermediate: Option<&Intermediate>, signing: &crate::model::Signing) {
         let all = &mut self.secondary.intermediates;
         if let Some(new) = intermediate {
-            all.iter_mut().for_each(|old| old.authority = Arc::new(without_key(&old.authority)));
+            drop_keys(all);
             all.push(new.clone());
             all.drain(..all.len().saturating_sub(INTERMEDIATES_MAX));
         }

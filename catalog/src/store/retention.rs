@@ -50,6 +50,7 @@ pub(super) struct Row {
 type Rank = (bool, bool, Option<u64>);
 
 impl Row {
+    /// Whether it fails, but has passed before and may still be able to serve.
     pub(super) const fn may_serve(&self) -> bool {
         self.has_passed && matches!(self.state, State::Warning | State::Critical)
     }
@@ -80,14 +81,15 @@ pub(crate) struct Pool {
     /// The number of instances that are not in maintenance.
     pub(crate) active: usize,
     pub(crate) passing: usize,
-    /// Those that can be retained: the ones that are not, and the ones that are.
-    ranked: [OrdSet<(Rank, Key<2>)>; 2],
+    /// The instances that could be retained, but are not.
+    spare: OrdSet<(Rank, Key<2>)>,
+    retained: OrdSet<(Rank, Key<2>)>,
 }
 
 impl Pool {
     /// By node and ID.
     pub(crate) fn retained(&self) -> impl ExactSizeIterator<Item = &[Arc<str>; 2]> {
-        self.ranked[1].iter().map(|(_, key)| &key.0)
+        self.retained.iter().map(|(_, key)| &key.0)
     }
 }
 
@@ -109,20 +111,30 @@ impl Retention {
         if self.rows.is_empty() { None } else { at(&self.rows, &[&folded(&instance.node), &folded(&instance.id)]) }
     }
 
-    /// Replaces or removes a row. One that cannot be retained no longer is.
+    /// Replaces or removes a row. A row that is no longer eligible stops being retained.
     pub(super) fn set(&mut self, key: &Key<2>, new: Option<Row>) {
         let new = new.map(|row| Row { retained: row.rank().and(row.retained), ..row });
         let old = match &new {
             Some(row) => self.rows.insert(key.clone(), row.clone()),
             None => self.rows.remove(key),
         };
-        old.inspect(|row| self.index_row(key, row, false));
-        new.inspect(|row| self.index_row(key, row, true));
+        if let Some(row) = &old {
+            self.index_row(key, row, false);
+        }
+        if let Some(row) = &new {
+            self.index_row(key, row, true);
+        }
     }
 
+    /// Adds a row to `pools` and `expiries`, or removes it from them.
     fn index_row(&mut self, key: &Key<2>, row: &Row, is_added: bool) {
-        fn list<T: Ord + Clone>(set: &mut OrdSet<T>, item: Option<T>, is_added: bool) {
-            item.and_then(|item| if is_added { set.insert(item) } else { set.remove(&item) });
+        fn update<T: Ord + Clone>(set: &mut OrdSet<T>, item: Option<T>, is_added: bool) {
+            let Some(item) = item else { return };
+            if is_added {
+                set.insert(item);
+            } else {
+                set.remove(&item);
+            }
         }
         let pool = self.pools.entry(row.pool.clone()).or_default();
         for (count, applies) in [
@@ -132,12 +144,9 @@ impl Retention {
         ] {
             *count = if is_added { *count + usize::from(applies) } else { *count - usize::from(applies) };
         }
-        list(
-            &mut pool.ranked[usize::from(row.retained.is_some())],
-            row.rank().map(|rank| (rank, key.clone())),
-            is_added,
-        );
-        list(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
+        let ranked = if row.retained.is_some() { &mut pool.retained } else { &mut pool.spare };
+        update(ranked, row.rank().map(|rank| (rank, key.clone())), is_added);
+        update(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
         if pool.rows == 0 {
             self.pools.remove(&row.pool);
         }
@@ -155,7 +164,7 @@ impl Retention {
     /// Retains or releases one instance, and returns it; `None` once exactly the best ones are retained.
     pub(super) fn rebalance(&mut self, pool: &PoolKey, index: Index) -> Option<Key<2>> {
         let needed = self.shortfall(pool);
-        let [spare, retained] = &self.pools.get(pool)?.ranked;
+        let Pool { spare, retained, .. } = self.pools.get(pool)?;
         let ((_, key), retained) = match (spare.get_max(), retained.get_min()) {
             (Some(best), _) if retained.len() < needed => (best.clone(), Some(index)),
             (best, Some(worst)) if retained.len() > needed || best.is_some_and(|best| best.0 > worst.0) => {
@@ -172,7 +181,7 @@ impl Retention {
         self.expiries.get_min().filter(|(due_ms, _)| *due_ms <= now_ms).map(|(_, key)| key)
     }
 
-    /// If monitors test this pool, whether they always do.
+    /// `None` if monitors do not test this pool; otherwise whether they always do, or only during a shortfall.
     fn is_probed(&self, pool: &PoolKey) -> Option<bool> {
         let is_probed = self.settings_of(pool).is_probed;
         (is_probed || self.shortfall(pool) > 0).then_some(is_probed)

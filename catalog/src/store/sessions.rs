@@ -13,7 +13,7 @@ pub(crate) struct SessionRow {
 }
 
 impl SessionRow {
-    /// The log time at which its time to live is over; `None` if it lives forever.
+    /// The log time at which its TTL expires; `None` if it has none.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let ttl = self.session.ttl.span;
         let span = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
@@ -27,7 +27,7 @@ pub(crate) struct Sessions {
     rows: OrdMap<Uuid, SessionRow>,
     by_node: OrdSet<(Arc<str>, Uuid)>,
     by_due: OrdSet<(u64, Uuid)>,
-    /// Last time a session came or went.
+    /// The index at which a session was last created or ended.
     pub(crate) index: Index,
 }
 
@@ -61,7 +61,7 @@ impl Sessions {
             .filter_map(|(_, id)| self.rows.get(id).map(|row| &row.session))
     }
 
-    /// Those whose time to live is over by now, the first due first.
+    /// The sessions whose TTL has expired, in the order of expiry.
     pub(crate) fn due(&self, now_ms: u64) -> impl Iterator<Item = &SessionRow> {
         let over = self.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
         over.filter_map(|(_, id)| self.rows.get(id))

@@ -1,9 +1,9 @@
-//! Restoring a snapshot through the log: its rows are staged here, step by step and on every server alike, until all have
-//! come. Then they take the place of the tables in one step.
+//! Restores a snapshot through the log. Its rows are staged here step by step, on every server, and replace the tables
+//! atomically once all have arrived.
 //!
-//! What is staged is part of the store: it is in snapshots and survives restarts and changes of leadership. No query
-//! sees it. It is dropped when it is committed, aborted, found unsound, replaced by another restore, or left alone for
-//! a minute of log time.
+//! Staged rows are part of the store: they are in snapshots, and survive restarts and changes of leader. No query sees
+//! them. They are dropped when the restore is committed, aborted, found damaged, replaced by another, or idle for a
+//! minute of log time.
 
 use super::apply::Change;
 use super::restore::Builder;
@@ -27,7 +27,7 @@ const ABANDONED_MS: u64 = 60 * 1000;
 /// bring those indexes along.
 const FOREIGN_INDEX_GAP: u64 = 10_000_000;
 
-/// All of them must fit into a tag of gossip.
+/// Maximum number of predecessor clusters. All of them must fit into one gossip tag.
 const PREDECESSORS_MAX: usize = 8;
 
 #[derive(Clone, PartialEq)]
@@ -40,14 +40,14 @@ pub(super) struct Staging {
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct Progress {
     id: u64,
-    /// How many steps of it have come.
+    /// The number of steps that have been applied.
     count: u64,
-    /// When the last one came, in log time.
+    /// The log time of the last step.
     time_ms: u64,
 }
 
 impl Staging {
-    /// One whose rows are yet to come.
+    /// A restore at this progress, without any rows yet.
     pub(super) fn resumed(progress: &Progress) -> Self {
         Self { progress: *progress, builder: Builder::default() }
     }
@@ -56,21 +56,22 @@ impl Staging {
         self.progress
     }
 
-    /// What was staged, as it came.
+    /// The staged rows, encoded as the payloads of a snapshot.
     pub(super) fn tables(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         self.builder.begun().then(|| self.builder.store.tables()).into_iter().flatten()
     }
 }
 
-/// The feature level that a cluster needs for the store that these tables are the first of.
+/// The feature level that is needed to restore a backup, read from the header in its first payload.
 pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
     let mut builder = Builder::default();
-    // What is unsound is refused when it is staged.
+    // A damaged header is refused later, when it is staged.
     let _ = tables.first().map(|header| builder.stage(header));
     needed_level(&builder.store)
 }
 
-/// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
+/// The lowest feature level that a backup's content needs. It does not need the level of a table that it never used,
+/// nor that of log segments, which do not affect the catalog.
 ///
 /// This decides what a committed entry does, so its results for released levels never change.
 const fn needed_level(store: &Store) -> u32 {
@@ -181,7 +182,8 @@ impl Store {
             store.restore_index = store.highest_index();
         }
         if store.feature_level >= JOURNAL_LEVEL {
-            // Any service may be gone. As rows keep their indexes, nothing else tells readers of differences so.
+            // Any service may be gone. Restored rows keep their indexes, so only this makes incremental readers start
+            // again.
             store.services.extinct = store.services.extinct.max(change.index).max(store.restore_index);
         }
         *self = store;
@@ -190,8 +192,9 @@ impl Store {
         change.touch_all();
     }
 
-    /// Continues in the log of the store that it replaces. Rows keep their indexes, and all later ones are higher. The
-    /// log's own index and time, the feature level and the numbers of sequential keys never fall.
+    /// Adapts a restored store to continue in the log of `former`, which it replaces. Rows keep their indexes, and all
+    /// later ones are higher. The log's index and time, the feature level and the numbers of sequential keys never
+    /// fall.
     fn succeed(&mut self, former: &Self) {
         for adapt in TABLES.iter().filter_map(|table| table.on_restore) {
             adapt(self, former);

@@ -272,7 +272,7 @@ pub(super) static TABLES: &[Table] = &[
         header: &[],
         len: |store| store.acl.spellings.len(),
         encode: |store| entries(&store.acl.spellings, |out, accessor, row| encode(out, &(accessor, row))),
-        decode: |store, rows| each(rows, |(accessor, row)| drop(store.acl.spellings.insert(accessor, row))),
+        decode: |store, rows| each(rows, |(accessor, row)| _ = store.acl.spellings.insert(accessor, row)),
         on_restore: None,
     },
     Table {
@@ -282,7 +282,7 @@ pub(super) static TABLES: &[Table] = &[
         header: &[field!(conditions.index.0)],
         len: |store| store.conditions.rows.len(),
         encode: |store| entries(&store.conditions.rows, |out, node, row| encode(out, &(node, row))),
-        decode: |store, rows| each(rows, |(node, row)| drop(store.conditions.rows.insert(node, row))),
+        decode: |store, rows| each(rows, |(node, row)| _ = store.conditions.rows.insert(node, row)),
         // Those of a backup are outdated, and agents report theirs again.
         on_restore: Some(|store, _| store.conditions.rows.clear()),
     },
@@ -396,7 +396,7 @@ pub(super) static TABLES: &[Table] = &[
             store.bridge = Some(Arc::new(one(rows)?));
             Ok(1)
         },
-        // Only after a stop does a restore make this the home of its data.
+        // A bridge that is still connected to Consul survives a restore. A stopped one is dropped.
         on_restore: Some(|store, live| {
             store.bridge = live.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
         }),

@@ -125,7 +125,7 @@ impl Store {
         }
     }
 
-    /// When it was changed last; `None` when it is not there.
+    /// The row's modify index; `None` if it does not exist.
     fn index_of(&self, thing: &TxnThing) -> Option<Index> {
         Some(match self.row(thing)? {
             TxnRow::Key(row) | TxnRow::KeyOnly(row) => row.entry().modify_index,
@@ -137,7 +137,8 @@ impl Store {
     }
 }
 
-/// All rows of all operations, or all failures, so that the client learns at once of everything that it must fix.
+/// Runs every operation. Returns all rows, or all failures, so that the client learns at once of everything that it
+/// must fix.
 pub(crate) fn each<T>(ops: &[T], mut carry_out: impl FnMut(&T) -> Result<Vec<TxnRow>, TxnFault>) -> TxnResult {
     let mut rows = Vec::new();
     let mut failures = Vec::new();
