@@ -105,7 +105,7 @@ pub(super) fn run(store: &Store, query: &AclQuery, may: &dyn Authorizer) -> (Ind
         AclBy::Id(by) => id(acl, *by),
         AclBy::Name(by) => name(acl, by),
     };
-    let token = |token: &Arc<Token>| AclRow::Token(shown(token, may));
+    let token = |token: &Arc<Token>| AclRow::Token(redacted(token, may));
     let rows: Vec<AclRow> = match query {
         AclQuery::Policies => {
             let mut policies: Vec<_> = acl.policies().cloned().collect();
@@ -135,7 +135,7 @@ pub(super) fn run(store: &Store, query: &AclQuery, may: &dyn Authorizer) -> (Ind
             );
             found.into_iter().collect()
         }
-        AclQuery::Tokens(wanted) => acl.tokens().filter(|token| wanted.is(token)).map(token).collect(),
+        AclQuery::Tokens(wanted) => acl.tokens().filter(|token| wanted.matches(token)).map(token).collect(),
         AclQuery::Token { accessor, now_ms } => {
             acl.token(*accessor).filter(|token| !token.has_expired(*now_ms)).map(token).into_iter().collect()
         }
@@ -151,10 +151,10 @@ pub(super) fn run(store: &Store, query: &AclQuery, may: &dyn Authorizer) -> (Ind
 }
 
 impl WantedTokens {
-    fn is(&self, token: &Token) -> bool {
+    fn matches(&self, token: &Token) -> bool {
         let Self { policy, role, method, service, now_ms } = self;
         let grants = &token.grants;
-        let serves = |name: &String| {
+        let has_service_identity = |name: &String| {
             grants.services.iter().any(|of| of.service == *name)
                 || grants
                     .templates
@@ -165,12 +165,12 @@ impl WantedTokens {
             && policy.is_none_or(|id| grants.policies.contains(&id))
             && role.is_none_or(|id| grants.roles.contains(&id))
             && method.as_ref().is_none_or(|method| token.method == *method)
-            && service.as_ref().is_none_or(serves)
+            && service.as_ref().is_none_or(has_service_identity)
     }
 }
 
 /// The token as this client may see it.
-fn shown(token: &Arc<Token>, may: &dyn Authorizer) -> Arc<Token> {
+fn redacted(token: &Arc<Token>, may: &dyn Authorizer) -> Arc<Token> {
     if may.acl_write() {
         return Arc::clone(token);
     }

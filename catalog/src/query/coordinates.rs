@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
-    let seen = |row: &&Arc<NodeCoordinate>| may.node_read(&row.node);
-    (store.coordinates.index, store.coordinates.rows().values().filter(seen).cloned().collect())
+    let readable = |row: &&Arc<NodeCoordinate>| may.node_read(&row.node);
+    (store.coordinates.index, store.coordinates.rows().values().filter(readable).cloned().collect())
 }
 
 pub(super) fn of_node(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
@@ -21,11 +21,11 @@ impl Rows {
     /// Sorts rows by the estimated round-trip time from the node `from`. The sort is stable, and nodes without a
     /// coordinate come last. If `from` has none, the order is unchanged.
     pub fn sort_by_nearness(&mut self, store: &Store, from: &str) {
-        let away = |node: &str| round_trip(store, from, node);
+        let distance = |node: &str| round_trip(store, from, node);
         match self {
-            Self::Nodes(nodes) => nodes.sort_by_cached_key(|node| away(&node.name)),
-            Self::Instances(instances) => instances.sort_by_cached_key(|instance| away(&instance.node.name)),
-            Self::Checks(checks) => checks.sort_by_cached_key(|check| away(&check.node)),
+            Self::Nodes(nodes) => nodes.sort_by_cached_key(|node| distance(&node.name)),
+            Self::Instances(instances) => instances.sort_by_cached_key(|instance| distance(&instance.node.name)),
+            Self::Checks(checks) => checks.sort_by_cached_key(|check| distance(&check.node)),
             Self::Services(_)
             | Self::Mesh(_)
             | Self::Node(_)

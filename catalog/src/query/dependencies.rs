@@ -16,27 +16,27 @@ pub enum Asker {
 }
 
 /// The consumers that the caller may read, by the folded name of the service that they look up.
-pub(super) fn askers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<Asker>> {
-    let mut askers: BTreeMap<Arc<str>, BTreeSet<Asker>> = BTreeMap::new();
+pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<Asker>> {
+    let mut consumers: BTreeMap<Arc<str>, BTreeSet<Asker>> = BTreeMap::new();
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
-        let Some(asker) = asker(store, node, by, service) else { continue };
-        let seen = match &asker {
+        let Some(consumer) = consumer(store, node, by, service) else { continue };
+        let readable = match &consumer {
             Asker::Service(name) => may.service_read(name),
             Asker::Node(name) => may.node_read(name),
         };
-        if seen {
-            askers.entry(Arc::clone(service)).or_default().insert(asker);
+        if readable {
+            consumers.entry(Arc::clone(service)).or_default().insert(consumer);
         }
     }
-    askers
+    consumers
 }
 
 /// Attributes a lookup of `service` from a node: to the instance `by` if that is known, otherwise to the node's only
 /// other service, otherwise to the node.
-pub(super) fn asker(store: &Store, node: &str, by: &str, service: &str) -> Option<Asker> {
+pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<Asker> {
     if !by.is_empty() {
-        let asking = store.services.get(node, by)?;
-        return (*asking.name.folded() != *service).then(|| Asker::Service(asking.name.clone()));
+        let instance = store.services.get(node, by)?;
+        return (*instance.name.folded() != *service).then(|| Asker::Service(instance.name.clone()));
     }
     let names = store.services.of_node(node).map(|service| &service.name);
     let mut others = names.filter(|name| *name.folded() != *service && *name.folded() != *"consul");

@@ -1,6 +1,6 @@
 //! Nodes with all that is on them, for callers that show all of it at once.
 
-use super::dependencies::{Asker, asker};
+use super::dependencies::{Asker, consumer};
 use super::{Instance, may_read};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, ServiceName, folded};
@@ -44,8 +44,8 @@ impl NodeDump {
 /// Every node, by name.
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
     let index = store.nodes.index.max(store.services.index).max(store.checks.index).max(store.dependencies.index);
-    let seen = store.nodes().filter(|node| may.node_read(&node.name));
-    (index, seen.map(|node| dump(store, node, may)).collect())
+    let readable = store.nodes().filter(|node| may.node_read(&node.name));
+    (index, readable.map(|node| dump(store, node, may)).collect())
 }
 
 /// One node, if it is there.
@@ -59,7 +59,7 @@ fn dump(store: &Store, node: &Arc<Node>, may: &dyn Authorizer) -> NodeDump {
     let services = store.services.of_node(&key).filter(|service| may.service_read(&service.name)).cloned().collect();
     let checks = store.checks.of_node(&key).filter(|check| may_read(may, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
-        match asker(store, &key, by, service)? {
+        match consumer(store, &key, by, service)? {
             Asker::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
             Asker::Node(_) => None,
         }

@@ -17,14 +17,14 @@ pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer
     let of_kind = |kind| {
         let mut keys = HashSet::new();
         let recent = store.journal.of(kind).filter(|entry| entry.unix_ms >= *since_ms);
-        let meant = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
-        let seen = meant.filter(|entry| is_seen(&entry.event, may));
+        let matching = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
+        let readable = matching.filter(|entry| is_readable(&entry.event, may));
         // Unless the query is narrowed, list each key once: a busy key would hide everything else.
-        let told = seen.filter(move |entry| match &entry.event {
+        let deduplicated = readable.filter(move |entry| match &entry.event {
             Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
             _ => true,
         });
-        told.take(*limit)
+        deduplicated.take(*limit)
     };
     let mut found: Vec<_> = kinds.flat_map(of_kind).cloned().collect();
     // Entries of one kind are in order already, and stay so.
@@ -44,7 +44,7 @@ fn is_about(event: &Event, about: &str) -> bool {
     }
 }
 
-fn is_seen(event: &Event, may: &dyn Authorizer) -> bool {
+fn is_readable(event: &Event, may: &dyn Authorizer) -> bool {
     match event {
         Event::Node { node, .. } | Event::Server { node, .. } => may.node_read(node),
         Event::Service { node, service, .. } => may.node_read(node) && may.service_read(service),

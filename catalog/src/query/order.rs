@@ -6,9 +6,9 @@ use crate::store::Store;
 use std::collections::BTreeSet;
 
 /// Replaces a weight of 0, so that such an instance nearly always comes last.
-const NEXT_TO_NOTHING: f64 = 1e-9;
+const MIN_WEIGHT: f64 = 1e-9;
 /// How much more than an even share of the clients a zone may have to serve alone, in percent.
-const OVERLOAD: u64 = 20;
+const OVERLOAD_PERCENT: u64 = 20;
 
 /// A weighted shuffle: an instance comes first with a probability proportional to its weight. `random(n)` returns a
 /// number below `n`.
@@ -18,7 +18,7 @@ pub fn shuffle(instances: &mut [Instance], random: &mut impl FnMut(u64) -> u64) 
     // floats sort as their bits do.
     instances.sort_by_cached_key(|instance| {
         let chance = (random(STEPS) + 1) as f64 / STEPS as f64;
-        (-chance.ln() / f64::from(instance.weight()).max(NEXT_TO_NOTHING)).to_bits()
+        (-chance.ln() / f64::from(instance.weight()).max(MIN_WEIGHT)).to_bits()
     });
 }
 
@@ -46,7 +46,7 @@ pub fn bring_zone(instances: &mut [Instance], own: &Locality) {
     let is_own = |instance: &Instance| instance.service.extension.locality.as_ref() == Some(own);
     let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
     let all: u64 = instances.iter().map(weight).sum();
-    if near * zones * (100 + OVERLOAD) >= all * 100 {
+    if near * zones * (100 + OVERLOAD_PERCENT) >= all * 100 {
         instances.sort_by_key(|instance| !is_own(instance));
     }
 }

@@ -45,7 +45,7 @@ pub struct Executed {
 /// A query's index is that of its last change; a missing one has the index of the table.
 pub(super) fn one(store: &Store, id: Uuid, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     match store.prepared.get(id) {
-        Some(query) => (query.modify_index, seen(std::iter::once(query), may)),
+        Some(query) => (query.modify_index, readable(std::iter::once(query), may)),
         None => (store.prepared.index, Vec::new()),
     }
 }
@@ -53,18 +53,21 @@ pub(super) fn one(store: &Store, id: Uuid, may: &dyn Authorizer) -> (Index, Vec<
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     // An unnamed query is protected only by its id, so only callers with `acl:write` may list it.
     let known = store.prepared.rows().values().filter(|query| query.has_rights() || may.acl_write());
-    (store.prepared.index, seen(known, may))
+    (store.prepared.index, readable(known, may))
 }
 
 /// The query that would be run, with its template rendered.
 pub(super) fn explain(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     let found = resolve(store, name).map(Arc::new);
-    (store.prepared.index, seen(found.iter(), may))
+    (store.prepared.index, readable(found.iter(), may))
 }
 
-fn seen<'a>(queries: impl Iterator<Item = &'a Arc<PreparedQuery>>, may: &dyn Authorizer) -> Vec<Arc<PreparedQuery>> {
-    let seen = |query: &&Arc<PreparedQuery>| !query.has_rights() || may.query_read(&query.name);
-    queries.filter(seen).map(|query| without_token(query, may)).collect()
+fn readable<'a>(
+    queries: impl Iterator<Item = &'a Arc<PreparedQuery>>,
+    may: &dyn Authorizer,
+) -> Vec<Arc<PreparedQuery>> {
+    let readable = |query: &&Arc<PreparedQuery>| !query.has_rights() || may.query_read(&query.name);
+    queries.filter(readable).map(|query| without_token(query, may)).collect()
 }
 
 /// The query that this name or id refers to, with its template rendered.

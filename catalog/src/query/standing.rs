@@ -50,8 +50,8 @@ pub(super) fn index(store: &Store) -> Index {
 /// changes.
 pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: &dyn Authorizer) -> (Index, Standings) {
     let of = |name: &str| {
-        let seen = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
-        let instances = seen.map(|(node, service)| health::instance(store, node, service));
+        let readable = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
+        let instances = readable.map(|(node, service)| health::instance(store, node, service));
         let wanted = instances.filter(|instance| !only_passing || instance.counts_as_passing());
         wanted.map(|instance| standing(store, instance))
     };

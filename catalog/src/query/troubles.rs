@@ -1,6 +1,6 @@
 //! Current problems, one for each cause: a full disk that affects four services is one trouble.
 
-use super::dependencies::{Asker, askers};
+use super::dependencies::{Asker, consumers};
 use super::standing::{self, since_ms};
 use super::{may_read, may_read_instance};
 use crate::acl::{Access, Authorizer, Resource};
@@ -115,13 +115,13 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
     failing.retain(|check| may_read(may, check));
     failing.sort_by_cached_key(|check| (check.node.folded(), check.id.folded()));
     let uncounted = &Uncounted(may);
-    let lost: BTreeSet<Arc<str>> =
-        failing.iter().filter(|check| is_gossips(check)).map(|check| check.node.folded()).collect();
+    let failed_nodes: BTreeSet<Arc<str>> =
+        failing.iter().filter(|check| is_serf_health(check)).map(|check| check.node.folded()).collect();
     let mut troubles = Vec::new();
     let mut of_services: BTreeMap<(Arc<str>, &str), Vec<&Arc<Check>>> = BTreeMap::new();
     for check in failing {
         // The other checks of a failed node are out of date.
-        if !is_gossips(check) && lost.contains(&*folded(&check.node)) {
+        if !is_serf_health(check) && failed_nodes.contains(&*folded(&check.node)) {
             continue;
         }
         if check.service_id.is_empty() {
@@ -138,14 +138,14 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
     let mut of_services: Vec<_> =
         failing.chain(of_maintenance(store, &maintenance, may)).chain(of_minimums(store, may)).collect();
     if !of_services.is_empty() {
-        let askers = askers(store, uncounted);
+        let consumers = consumers(store, uncounted);
         for trouble in &mut of_services {
-            trouble.asked_by = askers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
+            trouble.asked_by = consumers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
         }
     }
     troubles.append(&mut of_services);
-    troubles.extend(of_servers(store, &lost, may));
-    troubles.extend(of_agents(store, &lost, may));
+    troubles.extend(of_servers(store, &failed_nodes, may));
+    troubles.extend(of_agents(store, &failed_nodes, may));
     troubles.sort_by(|a, b| {
         let rank = |trouble: &Trouble| Reverse((trouble.status, trouble.cause.is_outage(), trouble.since_ms));
         rank(a).cmp(&rank(b)).then_with(|| a.cause.name().cmp(b.cause.name()))
@@ -153,7 +153,7 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
     (index, troubles)
 }
 
-fn is_gossips(check: &Check) -> bool {
+fn is_serf_health(check: &Check) -> bool {
     *folded(&check.id) == *folded(SERF_HEALTH)
 }
 
@@ -188,8 +188,8 @@ fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Troubl
 }
 
 /// The unhealthy servers, except those whose node has failed, which is a trouble already.
-fn of_servers(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
-    let here = store.services.of_name("consul").filter(|server| !lost.contains(&*folded(&server.node)));
+fn of_servers(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
+    let servers = store.services.of_name("consul").filter(|server| !failed_nodes.contains(&*folded(&server.node)));
     let trouble = |server: &Arc<Service>| {
         let (state, since_ms) = store.server_state(&server.node).filter(|(state, _)| !state.is_well())?;
         may.node_read(&server.node).then(|| Trouble {
@@ -200,7 +200,7 @@ fn of_servers(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) ->
             asked_by: BTreeSet::new(),
         })
     };
-    here.filter_map(trouble).collect()
+    servers.filter_map(trouble).collect()
 }
 
 /// Maintenance is intended, so it is a trouble only for a service that has no usable instance left.
@@ -256,7 +256,7 @@ fn of_minimums<'a>(store: &'a Store, may: &'a dyn Authorizer) -> impl Iterator<I
 }
 
 /// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.
-fn of_agents(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
+fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
     let full = store.nodes_at_dependency_limit().into_iter().filter_map(|node| store.node(node));
     let trouble = |name: &NodeName| {
         let condition = Condition::new(ConditionKind::DependencyLimit, "not all look-ups from this node are recorded");
@@ -274,7 +274,7 @@ fn of_agents(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> 
         // Details name files, addresses and services.
         let detailed = may.allows(Access::Read, Resource::Agent, &node.name);
         for (condition, since_ms) in reported.iter() {
-            if lost.contains(key) && condition.kind() != Some(ConditionKind::Unreachable) {
+            if failed_nodes.contains(key) && condition.kind() != Some(ConditionKind::Unreachable) {
                 continue;
             }
             let detail = if detailed { condition.detail.clone() } else { String::new() };

@@ -10,8 +10,13 @@ use std::sync::Arc;
 /// The index is the highest among the rows that are read.
 pub(super) fn run(store: &Store, looks: &[TxnLook], may: &dyn Authorizer) -> (Index, TxnResult) {
     let index = looks.iter().map(|look| index(store, &target(look))).max().unwrap_or_default();
-    let seen = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(may)).collect();
-    (index, each(looks, |look| store.look(look).map(seen).or_else(|fault| hidden(fault, &target(look), may))))
+    let readable = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(may)).collect();
+    (
+        index,
+        each(looks, |look| {
+            store.look(look).map(readable).or_else(|fault| hide_if_unreadable(fault, &target(look), may))
+        }),
+    )
 }
 
 pub(super) fn watch(look: &TxnLook) -> Watch {
@@ -59,11 +64,11 @@ fn index(store: &Store, target: &Target<'_>) -> Index {
 }
 
 /// Hides a failure from a caller who may not read its target: it would reveal whether the row exists.
-fn hidden(fault: TxnFault, target: &Target<'_>, may: &dyn Authorizer) -> Result<Vec<TxnRow>, TxnFault> {
-    let seen = match target {
+fn hide_if_unreadable(fault: TxnFault, target: &Target<'_>, may: &dyn Authorizer) -> Result<Vec<TxnRow>, TxnFault> {
+    let readable = match target {
         Target::Key(key) => may.key_read(key),
         Target::OnNode(node) => may.node_read(node),
         Target::Tree(_) | Target::Nodes => true,
     };
-    if seen { Err(fault) } else { Ok(Vec::new()) }
+    if readable { Err(fault) } else { Ok(Vec::new()) }
 }

@@ -21,7 +21,7 @@ pub struct Acl {
     pub(super) spellings: OrdMap<Uuid, Arc<TokenSpelling>>,
     digests: OrdMap<[u8; 32], Uuid>,
     /// The accessors of expiring tokens, by their expiry in Unix ms.
-    ends: OrdMap<(u64, Uuid), ()>,
+    expiries: OrdMap<(u64, Uuid), ()>,
     pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
     pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
     /// The index of the last change to any of these tables.
@@ -154,7 +154,7 @@ impl Acl {
 
     /// The accessors of the tokens that have expired by this Unix time in ms.
     pub fn ended(&self, now_ms: u64) -> impl Iterator<Item = Uuid> {
-        self.ends.keys().take_while(move |(end, _)| *end <= now_ms).map(|(_, accessor)| *accessor)
+        self.expiries.keys().take_while(move |(expiry, _)| *expiry <= now_ms).map(|(_, accessor)| *accessor)
     }
 
     /// The policies that these grants resolve to in this datacenter, including those of roles. Identities and templates
@@ -164,9 +164,9 @@ impl Acl {
         let mut found: Vec<Arc<AclPolicy>> = Vec::new();
         for grants in std::iter::once(grants).chain(roles) {
             let written = grants.policies.iter().filter_map(|id| self.policy(*id)).cloned();
-            for policy in written.chain(unwritten(grants)) {
-                let counts = policy.datacenters.is_empty() || policy.datacenters.iter().any(|name| name == datacenter);
-                if counts && !found.contains(&policy) {
+            for policy in written.chain(synthetic_policies(grants)) {
+                let applies = policy.datacenters.is_empty() || policy.datacenters.iter().any(|name| name == datacenter);
+                if applies && !found.contains(&policy) {
                     found.push(policy);
                 }
             }
@@ -196,7 +196,7 @@ impl Acl {
             AclRow::Token(token) => {
                 self.remove_token(token.accessor);
                 self.digests.insert(token.digest, token.accessor);
-                self.ends.extend(token.expires_ms.map(|end| ((end, token.accessor), ())));
+                self.expiries.extend(token.expires_ms.map(|expiry| ((expiry, token.accessor), ())));
                 self.tokens.insert(token.accessor, token);
             }
             AclRow::SpelledToken(token, spelling) => {
@@ -238,8 +238,8 @@ impl Acl {
     fn remove_token(&mut self, accessor: Uuid) -> bool {
         let Some(token) = self.tokens.remove(&accessor) else { return false };
         self.digests.remove(&token.digest);
-        if let Some(end) = token.expires_ms {
-            self.ends.remove(&(end, accessor));
+        if let Some(expiry) = token.expires_ms {
+            self.expiries.remove(&(expiry, accessor));
         }
         true
     }
@@ -282,7 +282,7 @@ fn release_name(names: &mut OrdMap<Arc<str>, Uuid>, name: &str, holder: Uuid) {
 }
 
 /// The synthetic policies of identities and templates.
-fn unwritten(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
+fn synthetic_policies(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
     use crate::acl::PolicyTemplate as T;
     let services = grants.services.iter().map(|of| (T::Service, &of.service, of.datacenters.clone()));
     let nodes = grants.nodes.iter().map(|of| (T::Node, &of.node, vec![of.datacenter.clone()]));
@@ -310,13 +310,13 @@ pub fn written(rules: &[Rule]) -> String {
 /// The policies that every datacenter has.
 pub(super) fn built_in() -> [AclPolicy; 2] {
     [
-        for_everything(AclPolicy::MANAGEMENT, "global-management", Level::Write),
-        for_everything(AclPolicy::READ_ONLY, "builtin/global-read-only", Level::Read),
+        global_policy(AclPolicy::MANAGEMENT, "global-management", Level::Write),
+        global_policy(AclPolicy::READ_ONLY, "builtin/global-read-only", Level::Read),
     ]
 }
 
 /// A policy that grants one level of access to every resource.
-fn for_everything(id: Uuid, name: &str, level: Level) -> AclPolicy {
+fn global_policy(id: Uuid, name: &str, level: Level) -> AclPolicy {
     let rules: Vec<Rule> = Resource::ALL.into_iter().map(|resource| Rule::every(resource, level)).collect();
     let what = if level == Level::Write { "read and write" } else { "read-only" };
     let description = format!("A built-in policy that grants {what} access to all Consul features");
@@ -330,9 +330,9 @@ impl Store {
     }
 
     pub(super) fn apply_acl(&mut self, command: &AclCommand, change: &mut Change) -> Outcome {
-        let done = match command {
+        let result = match command {
             AclCommand::Found { anonymous, now_ms } => {
-                self.found_acl(*anonymous, *now_ms, change);
+                self.initialize_acl(*anonymous, *now_ms, change);
                 return Outcome::Done;
             }
             AclCommand::Create(row) => self.put_acl(row, true, change),
@@ -342,11 +342,11 @@ impl Store {
                 if since != Index(0) && *reset != Some(since) {
                     Err(AclRefusal::Bootstrapped(since))
                 } else {
-                    let made = self.put_acl(&AclRow::Token(Arc::clone(token)), true, change);
-                    if made.is_ok() {
+                    let created = self.put_acl(&AclRow::Token(Arc::clone(token)), true, change);
+                    if created.is_ok() {
                         self.acl.bootstrapped = change.index;
                     }
-                    made
+                    created
                 }
             }
             AclCommand::Delete(key) => match self.delete_acl(key, change) {
@@ -354,11 +354,11 @@ impl Store {
                 false => Err(AclRefusal::Missing(key.clone())),
             },
         };
-        done.map_or_else(|refusal| Outcome::Refused(Refusal::Acl(refusal)), Outcome::Acl)
+        result.map_or_else(|refusal| Outcome::Refused(Refusal::Acl(refusal)), Outcome::Acl)
     }
 
     /// Creates the built-in policies and the anonymous token, unless they exist.
-    fn found_acl(&mut self, anonymous: [u8; 32], now_ms: u64, change: &mut Change) {
+    fn initialize_acl(&mut self, anonymous: [u8; 32], now_ms: u64, change: &mut Change) {
         let token = Token {
             accessor: Token::ANONYMOUS,
             secret: Secret::from("anonymous".to_owned()),

@@ -2,7 +2,7 @@
 
 use super::key::Key;
 use super::kv::Tombstone;
-use super::locks::{Lock, NotLocked};
+use super::locks::{Lock, LockError};
 use super::{Applied, Outcome, PoolKey, Refusal, Store, Touched, Watch};
 use crate::command::{Command, Deregister, Entry, KvCommand};
 use crate::model::{Authority, Autopilot, Check, Index, KvEntry, KvRow, Session, Signing, Turn, folded};
@@ -73,11 +73,11 @@ impl Store {
             Command::Register(register) => self.register(register, &mut change).into(),
             Command::Deregister(deregister) => self.deregister(deregister, &mut change),
             Command::Coordinate(placed) => {
-                self.place_node(placed, &mut change);
+                self.set_coordinate(placed, &mut change);
                 Outcome::Done
             }
             Command::Kv(command) => self.apply_kv(command, &mut change),
-            Command::Fenced(sequencer, command) => match self.fence(sequencer) {
+            Command::Fenced(sequencer, command) => match self.check_fence(sequencer) {
                 Ok(()) => self.apply_kv(command, &mut change),
                 Err(refusal) => Outcome::Refused(refusal),
             },
@@ -102,7 +102,7 @@ impl Store {
                 self.report_server(node, *state, &mut change);
                 Outcome::Done
             }
-            Command::Depend { node, on } => self.depend(node, on, &mut change).into(),
+            Command::Depend { node, on } => self.record_dependencies(node, on, &mut change).into(),
             Command::Conditions { node, conditions } => self.set_conditions(node, conditions, &mut change).into(),
             Command::Mesh(command) => self.apply_mesh(command, &mut change),
             Command::Replication(command) => self.apply_replication(command, &mut change),
@@ -200,8 +200,8 @@ impl Store {
             KvCommand::Acquire { key, value, flags, session } => {
                 match self.lock_key(key, value, *flags, *session, change) {
                     Ok(()) => Outcome::Matched(true),
-                    Err(NotLocked::Held | NotLocked::Delayed) => Outcome::Matched(false),
-                    Err(NotLocked::NoSession) => Outcome::Refused(Refusal::MissingSession { id: *session }),
+                    Err(LockError::Held | LockError::Delayed) => Outcome::Matched(false),
+                    Err(LockError::NoSession) => Outcome::Refused(Refusal::MissingSession { id: *session }),
                 }
             }
             KvCommand::Sequence { prefix, value, flags, session } => {
@@ -254,7 +254,7 @@ impl Store {
         change: &mut Change,
     ) -> Result<String, Refusal> {
         let key = |number: u64| format!("{prefix}{number:010}");
-        let free = |key: &str| self.kv.get(key).is_none() && !self.delays.hold(key, self.time_ms);
+        let free = |key: &str| self.kv.get(key).is_none() && !self.delays.is_delayed(key, self.time_ms);
         let number = (self.kv.next_number..NUMBERS).find(|number| free(&key(*number))).ok_or(Refusal::NumbersSpent)?;
         let key = key(number);
         match session {
@@ -276,7 +276,7 @@ impl Store {
     }
 
     fn key_changed(&mut self, key: Arc<str>, turn: Turn, change: &mut Change) {
-        self.note_key(&key, turn, change);
+        self.journal_key(&key, turn, change);
         change.touch(Watch::Key(key));
     }
 }

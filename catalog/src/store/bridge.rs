@@ -54,7 +54,7 @@ impl Store {
             BridgeCommand::Copy(changes) => changes.iter().for_each(|shared| self.copy_row(shared, change)),
             BridgeCommand::CopyQuery(id, query) => self.copy_prepared(*id, query.as_deref(), change),
             BridgeCommand::Finish { id, count, delayed } => {
-                if let Err(refusal) = self.finish_move(*id, *count, delayed, change) {
+                if let Err(refusal) = self.finish_migration(*id, *count, delayed, change) {
                     return Outcome::Refused(refusal);
                 }
             }
@@ -62,7 +62,13 @@ impl Store {
         Outcome::Matched(true)
     }
 
-    fn finish_move(&mut self, id: u64, count: u64, delayed: &[String], change: &mut Change) -> Result<(), Refusal> {
+    fn finish_migration(
+        &mut self,
+        id: u64,
+        count: u64,
+        delayed: &[String],
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
         let consul = self.take_staged(id, count)?;
         let mut merged = self.clone();
         let last = consul.highest_index();
@@ -100,7 +106,7 @@ impl Store {
         }
         self.sessions.remove(session.id);
         let id = session.id;
-        let is_valid = self.admit_session(&session).is_ok();
+        let is_valid = self.validate_session(&session).is_ok();
         self.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms: self.time_ms });
         if !is_valid {
             self.end_session(id, change);

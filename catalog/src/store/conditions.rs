@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use std::sync::Arc;
 
 /// Maximum number of conditions of one node; further ones are ignored.
-const OF_NODE_MAX: usize = 32;
+const PER_NODE_MAX: usize = 32;
 
 /// The conditions of one node, each with the Unix time in ms at which its kind was first reported.
 pub(crate) type Reported = Arc<[(Condition, u64)]>;
@@ -43,9 +43,9 @@ impl Store {
             let earlier = old.iter().find(|(earlier, _)| earlier.name == condition.name);
             (condition.clone(), earlier.map_or(now_ms, |(_, since_ms)| *since_ms))
         };
-        let new: Reported = conditions.iter().filter(|one| one.fits()).take(OF_NODE_MAX).map(dated).collect();
+        let new: Reported = conditions.iter().filter(|one| one.fits()).take(PER_NODE_MAX).map(dated).collect();
         if new.is_empty() {
-            self.forget_conditions(&key, change);
+            self.remove_conditions(&key, change);
         } else if new != old {
             self.conditions.rows.insert(key, new);
             self.conditions_changed(change);
@@ -53,7 +53,7 @@ impl Store {
         Ok(())
     }
 
-    pub(super) fn forget_conditions(&mut self, node: &str, change: &mut Change) {
+    pub(super) fn remove_conditions(&mut self, node: &str, change: &mut Change) {
         if self.conditions.rows.remove(node).is_some() {
             self.conditions_changed(change);
         }

@@ -38,19 +38,19 @@ impl Coordinates {
 
 impl Store {
     /// Sets a node's coordinate. An unknown node is ignored, not refused: the sender may only be behind.
-    pub(super) fn place_node(&mut self, placed: &NodeCoordinate, change: &mut Change) {
-        let Some(row) = self.nodes.get(&folded(&placed.node)) else { return };
-        let placed = NodeCoordinate { node: row.node.name.clone(), coordinate: placed.coordinate };
-        if self.coordinates.get(&folded(&placed.node)).is_some_and(|old| **old == placed) {
+    pub(super) fn set_coordinate(&mut self, update: &NodeCoordinate, change: &mut Change) {
+        let Some(row) = self.nodes.get(&folded(&update.node)) else { return };
+        let update = NodeCoordinate { node: row.node.name.clone(), coordinate: update.coordinate };
+        if self.coordinates.get(&folded(&update.node)).is_some_and(|old| **old == update) {
             return;
         }
-        self.coordinates.insert(Arc::new(placed));
+        self.coordinates.insert(Arc::new(update));
         self.coordinates.index = change.index;
         change.touch(Watch::Coordinates);
     }
 
     /// Removes the coordinate of a node that is being removed.
-    pub(super) fn displace_node(&mut self, key: &str, change: &mut Change) {
+    pub(super) fn remove_coordinate(&mut self, key: &str, change: &mut Change) {
         if self.coordinates.remove(key).is_some() {
             self.coordinates.index = change.index;
             change.touch(Watch::Coordinates);

@@ -22,7 +22,7 @@ impl Delays {
     }
 
     /// Whether the key cannot be locked now.
-    pub(crate) fn hold(&self, key: &str, now_ms: u64) -> bool {
+    pub(crate) fn is_delayed(&self, key: &str, now_ms: u64) -> bool {
         self.rows.get(key).is_some_and(|until_ms| now_ms < *until_ms)
     }
 

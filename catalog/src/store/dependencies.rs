@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 /// How long a dependency stays valid after it was reported, in ms of log time. Agents repeat their reports at half this
 /// interval.
-const KEPT_MS: u64 = 24 * 3600 * 1000;
+const VALID_FOR_MS: u64 = 24 * 3600 * 1000;
 /// Maximum number of dependencies of one node. Before [`EVICTION_LEVEL`], further ones are ignored.
-const OF_NODE_MAX: usize = 512;
+const PER_NODE_MAX: usize = 512;
 
 /// The log time at which each dependency was last reported. The key is the node, the id of the consuming instance
 /// (empty if only the node is known), and the service that it looks up.
@@ -35,21 +35,21 @@ impl Dependencies {
 
     /// The keys of the dependencies that are valid at this log time.
     pub(crate) fn iter(&self, now_ms: u64) -> impl Iterator<Item = &[Arc<str>; 3]> {
-        self.rows.iter().filter(move |(_, told_ms)| counts(**told_ms, now_ms)).map(|(key, _)| &key.0)
+        self.rows.iter().filter(move |(_, reported_ms)| is_valid(**reported_ms, now_ms)).map(|(key, _)| &key.0)
     }
 
     /// As [`Self::iter`], of one node.
     pub(crate) fn of_node(&self, node: &str, now_ms: u64) -> impl Iterator<Item = &[Arc<str>; 3]> {
-        self.under(node).filter(move |(_, told_ms)| counts(**told_ms, now_ms)).map(|(key, _)| &key.0)
+        self.under(node).filter(move |(_, reported_ms)| is_valid(**reported_ms, now_ms)).map(|(key, _)| &key.0)
     }
 
-    pub(super) fn insert(&mut self, names: [Arc<str>; 3], told_ms: u64) {
-        self.rows.insert(Key(names), told_ms);
+    pub(super) fn insert(&mut self, names: [Arc<str>; 3], reported_ms: u64) {
+        self.rows.insert(Key(names), reported_ms);
     }
 
     /// Removes a node's dependencies that were last reported before this log time. Returns whether there were any.
-    fn forget(&mut self, node: &str, before_ms: u64) -> bool {
-        let old = self.under(node).filter(|(_, told_ms)| **told_ms < before_ms);
+    fn remove_before(&mut self, node: &str, before_ms: u64) -> bool {
+        let old = self.under(node).filter(|(_, reported_ms)| **reported_ms < before_ms);
         let old: Vec<Key<3>> = old.map(|(key, _)| key.clone()).collect();
         for key in &old {
             self.rows.remove(key as &dyn Parts<3>);
@@ -64,29 +64,34 @@ impl Dependencies {
     }
 }
 
-const fn counts(told_ms: u64, now_ms: u64) -> bool {
-    now_ms.saturating_sub(told_ms) < KEPT_MS
+const fn is_valid(reported_ms: u64, now_ms: u64) -> bool {
+    now_ms.saturating_sub(reported_ms) < VALID_FOR_MS
 }
 
 impl Store {
     /// Records the dependencies that a node's agent has reported.
-    pub(super) fn depend(&mut self, node: &NodeName, on: &[Dependency], change: &mut Change) -> Result<(), Refusal> {
+    pub(super) fn record_dependencies(
+        &mut self,
+        node: &NodeName,
+        on: &[Dependency],
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
         let key = node.folded();
         let now_ms = self.time_ms;
         if self.nodes.get(&key).is_none() {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
-        let mut changed = self.dependencies.forget(&key, now_ms.saturating_sub(KEPT_MS - 1));
-        let mut room = if self.feature_level >= EVICTION_LEVEL {
-            OF_NODE_MAX
+        let mut changed = self.dependencies.remove_before(&key, now_ms.saturating_sub(VALID_FOR_MS - 1));
+        let mut free_slots = if self.feature_level >= EVICTION_LEVEL {
+            PER_NODE_MAX
         } else {
-            OF_NODE_MAX.saturating_sub(self.dependencies.under(&key).count())
+            PER_NODE_MAX.saturating_sub(self.dependencies.under(&key).count())
         };
         for Dependency { by, service } in on {
             let names = [Arc::clone(&key), by.folded(), service.folded()];
             if at(&self.dependencies.rows, &names.each_ref().map(|name| &**name)).is_none() {
-                let Some(left) = room.checked_sub(1) else { continue };
-                room = left;
+                let Some(left) = free_slots.checked_sub(1) else { continue };
+                free_slots = left;
                 changed = true;
             }
             self.dependencies.insert(names, now_ms);
@@ -98,14 +103,14 @@ impl Store {
 
     /// Keeps a node within its limit. Rows whose instance or service is gone go first, then the oldest.
     fn evict_dependencies(&mut self, node: &str) {
-        let excess = self.dependencies.under(node).count().saturating_sub(OF_NODE_MAX);
+        let excess = self.dependencies.under(node).count().saturating_sub(PER_NODE_MAX);
         if excess == 0 {
             return;
         }
         let mut rows: Vec<_> = self
             .dependencies
             .under(node)
-            .map(|(key, told_ms)| (self.is_live_dependency(&key.0), *told_ms, key.clone()))
+            .map(|(key, reported_ms)| (self.is_live_dependency(&key.0), *reported_ms, key.clone()))
             .collect();
         rows.sort_unstable();
         for (.., key) in &rows[..excess] {
@@ -120,7 +125,7 @@ impl Store {
     /// The folded names of the nodes that have no room for all their live dependencies.
     pub(crate) fn nodes_at_dependency_limit(&self) -> Vec<&Arc<str>> {
         let rows: Vec<_> = self.dependencies.iter(self.time_ms).collect();
-        let full = rows.chunk_by(|a, b| a[0] == b[0]).filter(|rows| rows.len() >= OF_NODE_MAX);
+        let full = rows.chunk_by(|a, b| a[0] == b[0]).filter(|rows| rows.len() >= PER_NODE_MAX);
         let drops_live = |rows: &&[&[Arc<str>; 3]]| {
             self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| self.is_live_dependency(row))
         };
@@ -128,8 +133,8 @@ impl Store {
     }
 
     /// Removes the dependencies of a node that is being removed.
-    pub(super) fn forget_dependencies(&mut self, node: &str, change: &mut Change) {
-        let changed = self.dependencies.forget(node, u64::MAX);
+    pub(super) fn remove_dependencies(&mut self, node: &str, change: &mut Change) {
+        let changed = self.dependencies.remove_before(node, u64::MAX);
         self.dependencies_changed(changed, change);
     }
 

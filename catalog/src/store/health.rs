@@ -157,7 +157,7 @@ impl Store {
 
     /// The row of a removed instance. It is kept only if the node was removed too, so that the instance can be retained
     /// again when its agent returns.
-    fn departed(&self, key: &Key<2>) -> Option<Row> {
+    fn departed_row(&self, key: &Key<2>) -> Option<Row> {
         let Key([node, _]) = key;
         let mut row = self.retention.rows.get(key)?.clone();
         if row.has_departed() {
@@ -173,9 +173,9 @@ impl Store {
     }
 
     /// Computes an instance's retention row from its checks and its previous row.
-    fn assess(&self, key: &Key<2>, change: &Change) -> Option<Row> {
+    fn compute_row(&self, key: &Key<2>, change: &Change) -> Option<Row> {
         let Key([node, id]) = key;
-        let Some(instance) = self.services.get(node, id) else { return self.departed(key) };
+        let Some(instance) = self.services.get(node, id) else { return self.departed_row(key) };
         let pool = self.pool_of(instance)?;
         let own = self.checks.of_instance(node, id);
         let checks = || self.checks.of_instance(node, "").iter().chain(own);
@@ -266,7 +266,7 @@ impl Store {
         instances.dedup();
         for key in instances {
             self.remove_unused_probe(&key, change);
-            self.put_row(&key, self.assess(&key, change), change);
+            self.put_row(&key, self.compute_row(&key, change), change);
         }
         while let Some(key) = self.retention.next_expired(self.time_ms).cloned() {
             let row = self.retention.rows.get(&key).filter(|row| !row.has_departed());

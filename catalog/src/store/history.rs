@@ -19,7 +19,7 @@ pub(crate) struct History {
 }
 
 /// Truncates an output to the length that is stored.
-pub(super) fn beginning(output: &str) -> &str {
+pub(super) fn truncate_output(output: &str) -> &str {
     &output[..output.floor_char_boundary(OUTPUT_MAX)]
 }
 
@@ -39,7 +39,7 @@ impl History {
 
     /// Adds the present status of a check.
     pub(super) fn record(&mut self, check: &Check, log_time_ms: u64) {
-        let output = beginning(&check.output).into();
+        let output = truncate_output(&check.output).into();
         let unix_ms = self.zero_ms.saturating_add(log_time_ms);
         let latest = Transition { unix_ms, status: check.status, output };
         let node = check.node.folded();

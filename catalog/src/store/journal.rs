@@ -1,7 +1,7 @@
 //! The journal of recent changes. It is part of the store, so that every server reports the same, also after a restart.
 
 use super::apply::Change;
-use super::history::beginning;
+use super::history::truncate_output;
 use super::{Store, Watch};
 use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL};
 use crate::model::{
@@ -58,7 +58,7 @@ impl Journal {
 impl Store {
     /// Appends an event. Below [`JOURNAL_LEVEL`] it does nothing, since the effect of an entry at a released level must
     /// not change.
-    pub(super) fn note(&mut self, change: &mut Change, event: impl FnOnce() -> Event) {
+    pub(super) fn journal_event(&mut self, change: &mut Change, event: impl FnOnce() -> Event) {
         if self.feature_level < JOURNAL_LEVEL {
             return;
         }
@@ -67,34 +67,39 @@ impl Store {
         change.touch(Watch::Journal);
     }
 
-    pub(super) fn note_key(&mut self, key: &Arc<str>, turn: Turn, change: &mut Change) {
+    pub(super) fn journal_key(&mut self, key: &Arc<str>, turn: Turn, change: &mut Change) {
         if key.len() <= KEY_MAX {
-            self.note(change, || Event::Key { key: Arc::clone(key), turn });
+            self.journal_event(change, || Event::Key { key: Arc::clone(key), turn });
         }
     }
 
-    pub(super) fn note_service(&mut self, service: &Service, turn: Turn, change: &mut Change) {
+    pub(super) fn journal_service(&mut self, service: &Service, turn: Turn, change: &mut Change) {
         let Service { node, id, name, .. } = service;
-        self.note(change, || Event::Service { node: node.clone(), id: id.clone(), service: name.clone(), turn });
+        self.journal_event(change, || Event::Service {
+            node: node.clone(),
+            id: id.clone(),
+            service: name.clone(),
+            turn,
+        });
     }
 
-    pub(super) fn note_check(&mut self, check: &Check, from: Status, change: &mut Change) {
-        self.note(change, || Event::Check {
+    pub(super) fn journal_check(&mut self, check: &Check, from: Status, change: &mut Change) {
+        self.journal_event(change, || Event::Check {
             node: check.node.clone(),
             id: check.id.clone(),
-            name: beginning(&check.name).into(),
+            name: truncate_output(&check.name).into(),
             service: check.service_name.clone(),
             from,
             to: check.status,
-            output: beginning(&check.output).into(),
+            output: truncate_output(&check.output).into(),
         });
     }
 
     /// If this is a maintenance check, records the start or end of maintenance as a change of status, with the reason
     /// as its output.
-    pub(super) fn note_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
+    pub(super) fn journal_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
         if self.feature_level >= CONDITIONS_LEVEL && check.id.is_maintenance() {
-            self.note_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
+            self.journal_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
         }
     }
 
@@ -110,7 +115,7 @@ impl Store {
     /// Records a server's state as the leader sees it, if it has changed. `Leads` is recorded every time.
     pub(super) fn report_server(&mut self, node: &NodeName, state: ServerState, change: &mut Change) {
         if state == ServerState::Leads || self.server_state(node).is_none_or(|(last, _)| last != state) {
-            self.note(change, || Event::Server { node: node.clone(), state });
+            self.journal_event(change, || Event::Server { node: node.clone(), state });
             change.touch(Watch::Servers);
         }
     }

@@ -18,7 +18,7 @@ pub(super) struct Lock {
 
 /// Why a key was not locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NotLocked {
+pub(super) enum LockError {
     /// There is no such session.
     NoSession,
     /// Another session holds it.
@@ -53,7 +53,7 @@ impl Store {
     }
 
     fn create_session(&mut self, session: &Session, change: &mut Change) -> Outcome {
-        match self.admit_session(session) {
+        match self.validate_session(session) {
             Err(refusal) => Outcome::Refused(refusal),
             Ok(session) => {
                 let session = Arc::new(Session { create_index: change.index, ..session });
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Checks whether the session can be created. Returns it with the name of its node spelled as in the node's row.
-    pub(super) fn admit_session(&self, session: &Session) -> Result<Session, Refusal> {
+    pub(super) fn validate_session(&self, session: &Session) -> Result<Session, Refusal> {
         if self.sessions.get(session.id).is_some() {
             return Err(Refusal::SessionTaken { id: session.id });
         }
@@ -187,15 +187,15 @@ impl Store {
         flags: u64,
         session: Uuid,
         change: &mut Change,
-    ) -> Result<(), NotLocked> {
+    ) -> Result<(), LockError> {
         if self.sessions.get(session).is_none() {
-            return Err(NotLocked::NoSession);
+            return Err(LockError::NoSession);
         }
         let lock = self.lock_of(key);
         let lock = match lock.session {
             Some(holder) if holder == session => lock,
-            Some(_) => return Err(NotLocked::Held),
-            None if self.delays.hold(key, self.time_ms) => return Err(NotLocked::Delayed),
+            Some(_) => return Err(LockError::Held),
+            None if self.delays.is_delayed(key, self.time_ms) => return Err(LockError::Delayed),
             None => Lock { session: Some(session), index: lock.index.saturating_add(1) },
         };
         self.put_key(key, value, flags, lock, change);
@@ -220,7 +220,7 @@ impl Store {
     }
 
     /// Refuses a sequencer whose lock has been released or passed to another holder.
-    pub(super) fn fence(&self, sequencer: &Sequencer) -> Result<(), Refusal> {
+    pub(super) fn check_fence(&self, sequencer: &Sequencer) -> Result<(), Refusal> {
         let Sequencer { key, lock_index, session } = sequencer;
         let lock = self.lock_of(key);
         if lock == (Lock { session: Some(*session), index: *lock_index }) {

@@ -167,7 +167,7 @@ impl Store {
             checks: self.checks.len(),
             keys: self.kv.len(),
             sessions: self.sessions.len(),
-            mortal_sessions: self.sessions.mortal(),
+            mortal_sessions: self.sessions.count_with_ttl(),
             prepared: self.prepared.len(),
         }
     }

@@ -94,7 +94,7 @@ impl Store {
             node.modify_index = change.index;
         }
         let node = Arc::new(node);
-        self.note(change, || Event::Node { node: node.name.clone(), turn });
+        self.journal_event(change, || Event::Node { node: node.name.clone(), turn });
         self.nodes.insert(NodeRow { node: Arc::clone(&node), index: change.index });
         self.nodes.index = change.index;
         change.touch(Watch::Nodes);
@@ -124,7 +124,7 @@ impl Store {
             self.services.list_index = change.index;
         }
         change.touch(Watch::Services);
-        self.note_service(&row, if old.is_none() { Turn::Came } else { Turn::Changed }, change);
+        self.journal_service(&row, if old.is_none() { Turn::Came } else { Turn::Changed }, change);
         let row = Arc::new(row);
         self.health_changed(&row.node, &row.id, &row.name, change);
         if let Some((left, last)) = self.services.insert(Arc::clone(&row)) {
@@ -192,9 +192,9 @@ impl Store {
         }
         // That a new check has a status is no news.
         if let Some(old) = old.as_ref().filter(|old| old.status != row.status) {
-            self.note_check(&row, old.status, change);
+            self.journal_check(&row, old.status, change);
         } else if old.is_none() {
-            self.note_maintenance(&row, Status::Passing, Status::Critical, change);
+            self.journal_maintenance(&row, Status::Passing, Status::Critical, change);
         }
         for check in old.as_deref().filter(|old| old.service_id != row.service_id).into_iter().chain([&row]) {
             self.health_changed(&key, &check.service_id, &check.service_name, change);
@@ -235,13 +235,13 @@ impl Store {
     /// Removes the node and everything on it.
     pub(super) fn remove_node(&mut self, key: &str, change: &mut Change) {
         let Some(row) = self.nodes.remove(key) else { return };
-        self.note(change, || Event::Node { node: row.node.name.clone(), turn: Turn::Went });
+        self.journal_event(change, || Event::Node { node: row.node.name.clone(), turn: Turn::Went });
         self.nodes.index = change.index;
         change.touch(Watch::Nodes);
         change.touch(Watch::Node(Arc::from(key)));
-        self.displace_node(key, change);
-        self.forget_dependencies(key, change);
-        self.forget_conditions(key, change);
+        self.remove_coordinate(key, change);
+        self.remove_dependencies(key, change);
+        self.remove_conditions(key, change);
         self.end_sessions_of(key, change);
         let services: Vec<_> = self.services.of_node(key).map(|service| service.id.folded()).collect();
         for id in services {
@@ -256,7 +256,7 @@ impl Store {
     /// Removes the instance and its checks.
     pub(super) fn remove_service(&mut self, node: &str, id: &str, change: &mut Change) {
         let Some(service) = self.take_service(node, id, change) else { return };
-        self.note_service(&service, Turn::Went, change);
+        self.journal_service(&service, Turn::Went, change);
         let checks: Vec<_> = self.checks.of_instance(node, id).iter().map(|check| check.id.folded()).collect();
         for id in checks {
             self.take_check(node, &id, change);
@@ -266,7 +266,7 @@ impl Store {
 
     pub(super) fn remove_check(&mut self, node: &str, id: &str, change: &mut Change) {
         let Some(check) = self.take_check(node, id, change) else { return };
-        self.note_maintenance(&check, Status::Critical, Status::Passing, change);
+        self.journal_maintenance(&check, Status::Critical, Status::Passing, change);
         self.bump_node(node, change);
         match check.service_id.is_empty() {
             true => self.bump_services_of(node, change),

@@ -37,7 +37,7 @@ impl Sessions {
     }
 
     /// How many have a time to live.
-    pub(crate) fn mortal(&self) -> usize {
+    pub(crate) fn count_with_ttl(&self) -> usize {
         self.by_due.len()
     }
 

@@ -173,7 +173,7 @@ impl Store {
     }
 
     pub(super) fn replace(&mut self, mut store: Self, id: u64, change: &mut Change) {
-        store.succeed(self);
+        store.continue_from(self);
         store.restored = Some(id);
         if store.feature_level >= RESTORE_INDEX_LEVEL {
             if store.lift > self.lift && store.highest_index().0 < INDEX_MAX / 2 {
@@ -195,7 +195,7 @@ impl Store {
     /// Adapts a restored store to continue in the log of `former`, which it replaces. Rows keep their indexes, and all
     /// later ones are higher. The log's index and time, the feature level and the numbers of sequential keys never
     /// fall.
-    fn succeed(&mut self, former: &Self) {
+    fn continue_from(&mut self, former: &Self) {
         for adapt in TABLES.iter().filter_map(|table| table.on_restore) {
             adapt(self, former);
         }

@@ -261,8 +261,8 @@ pub(super) static TABLES: &[Table] = &[
         format: 4,
         header: &[field!(dependencies.index.0)],
         len: |store| store.dependencies.len(),
-        encode: |store| entries(store.dependencies.rows(), |out, key, told_ms| encode(out, &(&key.0, told_ms))),
-        decode: |store, rows| each(rows, |(names, told_ms)| store.dependencies.insert(names, told_ms)),
+        encode: |store| entries(store.dependencies.rows(), |out, key, reported_ms| encode(out, &(&key.0, reported_ms))),
+        decode: |store, rows| each(rows, |(names, reported_ms)| store.dependencies.insert(names, reported_ms)),
         on_restore: Some(|store, live| store.dependencies = live.dependencies.clone()),
     },
     Table {

@@ -9,11 +9,11 @@ use crate::txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, T
 
 impl Store {
     pub(super) fn apply_txn(&mut self, txn: &Txn, change: &mut Change) -> Outcome {
-        if let Some(Err(refusal)) = txn.fence.as_ref().map(|sequencer| self.fence(sequencer)) {
+        if let Some(Err(refusal)) = txn.fence.as_ref().map(|sequencer| self.check_fence(sequencer)) {
             return Outcome::Refused(refusal);
         }
         let before = self.clone();
-        let result = each(&txn.ops, |op| self.operate(op, change));
+        let result = each(&txn.ops, |op| self.apply_op(op, change));
         if result.is_err() {
             *self = before;
             change.forget();
@@ -21,31 +21,31 @@ impl Store {
         Outcome::Txn(result)
     }
 
-    fn operate(&mut self, op: &TxnOp, change: &mut Change) -> Result<Vec<TxnRow>, TxnFault> {
+    fn apply_op(&mut self, op: &TxnOp, change: &mut Change) -> Result<Vec<TxnRow>, TxnFault> {
         match op {
             TxnOp::Look(look) => self.look(look),
             TxnOp::Kv(command) => self.change_keys(command, change),
             TxnOp::Put(put, index) => {
                 let register = registration(put);
-                let thing = subject(put);
-                if index.is_some_and(|index| self.index_of(&thing).unwrap_or_default() != index) {
-                    return Err(TxnFault::StaleSet(thing));
+                let target = subject(put);
+                if index.is_some_and(|index| self.index_of(&target).unwrap_or_default() != index) {
+                    return Err(TxnFault::StaleSet(target));
                 }
                 let node = &register.node.name;
                 if register.skip_node_update && self.node(node).is_none() {
                     return Err(TxnFault::Refused(Refusal::MissingNode { node: node.clone() }));
                 }
                 self.register(&register, change).map_err(TxnFault::Refused)?;
-                Ok(self.row(&thing).into_iter().collect())
+                Ok(self.row(&target).into_iter().collect())
             }
             TxnOp::Remove(what, index) => {
-                let thing = match what {
+                let target = match what {
                     Deregister::Node(node) => TxnThing::Node(node.clone()),
                     Deregister::Service(node, id) => TxnThing::Service(node.clone(), id.clone()),
                     Deregister::Check(node, id) => TxnThing::Check(node.clone(), id.clone()),
                 };
-                if index.is_some_and(|index| self.index_of(&thing) != Some(index)) {
-                    return Err(TxnFault::StaleRemove(thing));
+                if index.is_some_and(|index| self.index_of(&target) != Some(index)) {
+                    return Err(TxnFault::StaleRemove(target));
                 }
                 self.deregister(what, change);
                 Ok(Vec::new())
@@ -56,7 +56,7 @@ impl Store {
     fn change_keys(&mut self, command: &KvCommand, change: &mut Change) -> Result<Vec<TxnRow>, TxnFault> {
         let created = match self.apply_kv(command, change) {
             Outcome::Refused(refusal) => return Err(TxnFault::Refused(refusal)),
-            Outcome::Matched(false) => return Err(self.unmatched(command)),
+            Outcome::Matched(false) => return Err(self.mismatch_fault(command)),
             Outcome::Key(key) => Some(key),
             _ => None,
         };
@@ -66,7 +66,7 @@ impl Store {
     }
 
     /// Why a command that changed nothing did not match.
-    fn unmatched(&self, command: &KvCommand) -> TxnFault {
+    fn mismatch_fault(&self, command: &KvCommand) -> TxnFault {
         let key = command.key().to_owned();
         match command {
             KvCommand::Acquire { .. } if self.lock_of(&key).session.is_some() => TxnFault::Locked(key),
@@ -79,7 +79,7 @@ impl Store {
 
     /// The result of an operation that only reads.
     pub(crate) fn look(&self, look: &TxnLook) -> Result<Vec<TxnRow>, TxnFault> {
-        let found = |thing| self.row(&thing).ok_or(TxnFault::Missing(thing));
+        let found = |target| self.row(&target).ok_or(TxnFault::Missing(target));
         let row = match look {
             TxnLook::Key(key) => found(TxnThing::Key(key.clone()))?,
             TxnLook::KeyOrEmpty(key) => {
@@ -116,8 +116,8 @@ impl Store {
         Ok(vec![row])
     }
 
-    fn row(&self, thing: &TxnThing) -> Option<TxnRow> {
-        match thing {
+    fn row(&self, target: &TxnThing) -> Option<TxnRow> {
+        match target {
             TxnThing::Key(key) => self.key(key).cloned().map(TxnRow::Key),
             TxnThing::Node(name) => self.node(name).cloned().map(TxnRow::Node),
             TxnThing::Service(node, id) => self.service(node, id).cloned().map(TxnRow::Service),
@@ -126,8 +126,8 @@ impl Store {
     }
 
     /// The row's modify index; `None` if it does not exist.
-    fn index_of(&self, thing: &TxnThing) -> Option<Index> {
-        Some(match self.row(thing)? {
+    fn index_of(&self, target: &TxnThing) -> Option<Index> {
+        Some(match self.row(target)? {
             TxnRow::Key(row) | TxnRow::KeyOnly(row) => row.entry().modify_index,
             TxnRow::EmptyKey(_) => Index(0),
             TxnRow::Node(node) => node.modify_index,
@@ -139,11 +139,11 @@ impl Store {
 
 /// Runs every operation. Returns all rows, or all failures, so that the client learns at once of everything that it
 /// must fix.
-pub(crate) fn each<T>(ops: &[T], mut carry_out: impl FnMut(&T) -> Result<Vec<TxnRow>, TxnFault>) -> TxnResult {
+pub(crate) fn each<T>(ops: &[T], mut run: impl FnMut(&T) -> Result<Vec<TxnRow>, TxnFault>) -> TxnResult {
     let mut rows = Vec::new();
     let mut failures = Vec::new();
     for (op, what) in ops.iter().enumerate() {
-        match carry_out(what) {
+        match run(what) {
             Ok(found) => rows.extend(found),
             Err(fault) => failures.push(TxnFailure { op, fault }),
         }
