@@ -1,5 +1,5 @@
-//! The state of a move from Consul. Until it has finished, keys, sessions, ACLs, config entries and prepared queries have
-//! their home in Consul, and the store refuses to change them.
+//! The state of a migration from Consul. Until it has finished, Consul is the source of truth for keys, sessions, ACLs,
+//! config entries and prepared queries, and the store refuses to change them.
 
 use crate::command::{Command, MeshCommand, SessionCommand};
 use crate::model::{Index, Node, PreparedQuery, Secret};
@@ -12,7 +12,7 @@ use uuid::Uuid;
 /// The key in the meta of a node that is a copy from the other cluster, and the ID of the copy of its `serfHealth`.
 pub const MIRROR: &str = "lictor-mirror";
 
-/// How far the move is.
+/// The phase of the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// Requests go to Consul.
@@ -21,7 +21,7 @@ pub enum Phase {
     Holding,
     /// A snapshot is imported. It may lack a write that completes now.
     Importing,
-    /// The data has its home here, as of this index of Consul.
+    /// This cluster owns the data, as of this index of Consul.
     Finished(Index),
     /// Stopped before the end. The data here is outdated, so requests fail.
     Stopped,
@@ -38,7 +38,7 @@ pub struct Bridge {
 }
 
 impl Bridge {
-    /// How far the move is.
+    /// The phase of the migration.
     pub const fn phase(&self) -> Phase {
         self.phase
     }
@@ -48,7 +48,7 @@ impl Bridge {
         &self.connection
     }
 
-    /// Of its last change.
+    /// The index of its last change.
     pub const fn index(&self) -> Index {
         self.index
     }
@@ -59,7 +59,7 @@ impl Bridge {
     }
 }
 
-/// A step of the move.
+/// A step of the migration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BridgeCommand {
     /// Sets the phase and the connection.
@@ -68,9 +68,10 @@ pub enum BridgeCommand {
     Copy(Vec<SharedChange>),
     /// Updates or removes the copy of a prepared query.
     CopyQuery(Uuid, Option<Box<PreparedQuery>>),
-    /// Takes the data of a staged snapshot, and with it its home. The catalog and the CA stay.
+    /// Imports a staged snapshot, and makes this cluster the owner of its data. The catalog and the CA are not
+    /// replaced.
     Finish {
-        /// Of the staged restore.
+        /// The id of the staged restore.
         id: u64,
         /// The number of its steps.
         count: u64,
@@ -80,7 +81,7 @@ pub enum BridgeCommand {
 }
 
 impl Node {
-    /// Whether it is a copy from the other cluster of a move.
+    /// Whether it is a copy of a node in the other cluster of a migration.
     #[doc(hidden)]
     pub fn is_mirror(&self) -> bool {
         self.meta.contains_key(MIRROR)
@@ -88,7 +89,7 @@ impl Node {
 }
 
 impl Command {
-    /// Whether it writes data whose home is Consul.
+    /// Whether it writes data that Consul still owns.
     #[doc(hidden)]
     pub fn belongs_to_consul(&self, store: &Store) -> bool {
         store.defers_to_consul()

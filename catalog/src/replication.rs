@@ -31,9 +31,10 @@ pub struct SharedVersion {
 pub struct Replication {
     /// The primary datacenter.
     pub source: String,
-    /// Its cluster at the last complete copy. The rows of another one are not copied unseen.
+    /// The primary's cluster at the last complete copy. The rows of another cluster are not copied without a check for
+    /// what would be lost.
     pub cluster: Option<Uuid>,
-    /// What the rows equal; `None` until a full copy is complete.
+    /// The version that the rows are a copy of; `None` until a full copy is complete.
     pub version: Option<SharedVersion>,
 }
 
@@ -71,11 +72,13 @@ pub struct Intermediate {
 /// A step of replication, which the secondary's leader proposes. An operator may start and stop it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicationCommand {
-    /// Makes this a secondary of `source`. Without `cas` also if it is one: it then accepts any cluster there.
+    /// Makes this a secondary of `source`. Without `cas`, this also applies to an existing secondary, which then
+    /// accepts whichever cluster is the primary.
     Start {
         /// The primary datacenter.
         source: String,
-        /// Only if [`Store::shared_index`] still equals this, so that no row is replaced unseen.
+        /// Applies only if [`Store::shared_index`] still equals this, so that no row is replaced that the proposer has
+        /// not seen.
         cas: Option<Index>,
     },
     /// Changes rows, unless the store has changed since the proposer compared them.
@@ -229,7 +232,7 @@ impl Store {
 
     /// Whether anything was written to the shared rows, beyond those that every datacenter has.
     pub fn has_shared_rows(&self) -> bool {
-        // All other rows of access control are written with a token that descends from the first.
+        // All other ACL rows are written with a token that descends from the bootstrap token.
         self.acl().bootstrapped() != Index(0) || !self.mesh.entries.rows().is_empty()
     }
 }

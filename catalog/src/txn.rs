@@ -66,7 +66,7 @@ pub enum TxnLook {
     Check(NodeName, CheckId),
 }
 
-/// What a transaction answers: the rows that its operations found or wrote, or every operation that failed.
+/// The result of a transaction: the rows that its operations read or wrote, or every operation that failed.
 pub type TxnResult = Result<Vec<TxnRow>, Vec<TxnFailure>>;
 
 /// A row that an operation found, or left behind.
@@ -95,7 +95,7 @@ pub struct TxnFailure {
     pub fault: TxnFault,
 }
 
-/// Why an operation failed. Codes, not texts: HTTP chooses the words.
+/// Why an operation failed. The HTTP API formats the message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnFault {
     /// It is not there.
@@ -106,7 +106,7 @@ pub enum TxnFault {
     StaleRemove(TxnThing),
     /// The key is there, and must not be.
     KeyExists(String),
-    /// There is no key whose index could be looked at.
+    /// `check-index` names a key that does not exist.
     NoIndex(String),
     /// The key has another index.
     OtherIndex {
@@ -117,7 +117,7 @@ pub enum TxnFault {
         /// What that should be.
         wanted: Index,
     },
-    /// There is no key whose holder could be looked at.
+    /// `check-session` names a key that does not exist.
     NoHolder(String),
     /// The lock on the key is not held, or by another session.
     OtherHolder {
@@ -130,7 +130,7 @@ pub enum TxnFault {
     },
     /// Another session holds the lock on the key.
     Locked(String),
-    /// The last holder of the key's lock ended a short while ago.
+    /// The key's lock-delay is still running.
     LockDelayed(String),
     /// The session does not hold the lock on the key.
     NotHeld(String),
@@ -138,7 +138,7 @@ pub enum TxnFault {
     Refused(Refusal),
 }
 
-/// What an operation was about.
+/// The row that an operation refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnThing {
     /// A key.

@@ -49,7 +49,7 @@ fn spanned(number: &str, unit: u64) -> Option<u64> {
         return None;
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    // A unit has at most thirteen digits: further digits than eighteen cannot add up to a nanosecond.
+    // A unit has at most 13 digits, so decimals after the 18th are less than a nanosecond.
     let kept = &fraction[..fraction.len().min(18)];
     let part: u64 = if kept.is_empty() { 0 } else { kept.parse().ok()? };
     let part = u128::from(part) * u128::from(unit) / 10_u128.pow(u32::try_from(kept.len()).ok()?);

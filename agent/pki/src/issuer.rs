@@ -60,7 +60,7 @@ impl Issuer {
     /// identifier is the CA's subject key identifier, if there is one.
     ///
     /// # Errors
-    /// When `params` cannot be encoded, or the system gives no randomness.
+    /// If `params` cannot be encoded, or random bytes cannot be generated.
     pub fn sign(
         &self,
         params: CertificateParams,
@@ -79,6 +79,7 @@ impl Issuer {
         params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
         let mut issuer = Self { name: Vec::new(), key_id: Some(key_id), key: key.clone() };
         let draft = issuer.draft(params, &Placeholder)?;
+        // The subject is the sixth field of a TBSCertificate (RFC 5280 §4.1).
         let subject = fields(&draft).and_then(|fields| fields.get(5).copied());
         issuer.name = subject.ok_or(rcgen::Error::CouldNotParseCertificate)?.to_vec();
         issuer.complete(&draft, None, Some(&public))
@@ -105,6 +106,7 @@ impl Issuer {
         )
     }
 
+    /// A certificate as rcgen encodes it, with a placeholder for its issuer and no signature.
     fn draft(&self, mut params: CertificateParams, subject: &impl PublicKeyData) -> Result<Vec<u8>, rcgen::Error> {
         params.use_authority_key_identifier_extension = self.key_id.is_some();
         let mut ca = CertificateParams::default();
@@ -139,7 +141,7 @@ impl Issuer {
     }
 }
 
-/// The elements of what a certificate's signature covers.
+/// The fields of the TBSCertificate, which is the part that the signature covers.
 fn fields(certificate: &[u8]) -> Option<Vec<&[u8]>> {
     der::elements(der::elements(certificate)?.first()?)
 }

@@ -105,7 +105,7 @@ impl PrivateKey {
         Ok(Self { pkcs8, kind: kind.ok_or(KeyError::Unsupported)?, signer })
     }
 
-    /// Generates a key on P-256, P-384 or P-521. `None` for other sizes, and if the system gives no randomness.
+    /// Generates a key on P-256, P-384 or P-521. `None` for other sizes, or if random bytes cannot be generated.
     pub fn generate_ec(bits: u32) -> Option<Self> {
         let algorithm = match bits {
             256 => &rcgen::PKCS_ECDSA_P256_SHA256,
@@ -113,6 +113,7 @@ impl PrivateKey {
             521 => {
                 let mut scalar = [0; 66];
                 ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut scalar).ok()?;
+                // 521 bits: 65 bytes and one bit.
                 scalar[0] &= 1;
                 return Self::from_pkcs8(p521::SecretKey::from_slice(&scalar).ok()?.to_pkcs8_der().ok()?.as_bytes())
                     .ok();

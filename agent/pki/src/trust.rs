@@ -20,6 +20,7 @@ pub enum Usage {
 
 impl ExtendedKeyUsageValidator for Usage {
     fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        // The OIDs of anyExtendedKeyUsage, serverAuth and clientAuth (RFC 5280 §4.2.1.12).
         const ANY: KeyPurposeId<'_> = KeyPurposeId::new(&[0x55, 0x1d, 37, 0]);
         let required = KeyPurposeId::new(match self {
             Self::Server => &[0x2b, 6, 1, 5, 5, 7, 3, 1],

@@ -1,23 +1,23 @@
-//! Rules that need not be written: those of services, nodes and well-known programs.
+//! Built-in policy templates, for services, nodes and well-known programs.
 
 use super::{Level, Resource, Rule};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Rules for a common purpose, made of a name.
+/// A built-in set of rules. Some take the name of a service or node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PolicyTemplate {
-    /// A service and its proxy, which find all others.
+    /// A service and its proxy, which can discover all services and nodes.
     Service,
     /// An agent.
     Node,
-    /// A server of DNS.
+    /// A DNS server.
     Dns,
-    /// A server of Nomad.
+    /// A Nomad server.
     NomadServer,
     /// A gateway.
     ApiGateway,
-    /// A client of Nomad.
+    /// A Nomad client.
     NomadClient,
 }
 
@@ -67,7 +67,7 @@ impl PolicyTemplate {
         matches!(self, Self::Service | Self::Node | Self::ApiGateway)
     }
 
-    /// Its rules, about what has this name.
+    /// Its rules for the service or node with this name.
     pub fn rules(self, name: &str) -> Vec<Rule> {
         let every = Rule::every;
         match self {
@@ -107,8 +107,8 @@ impl PolicyTemplate {
     }
 }
 
-/// Whether rules may be made for a service or node of this name: small letters, digits, `-` and `_`, with a letter or
-/// digit at both ends.
+/// Whether this is a valid name of a service or node identity: lower-case letters, digits, `-` and `_`, with a letter
+/// or digit at both ends.
 pub fn is_identity_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=256).contains(&name.len())

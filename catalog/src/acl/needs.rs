@@ -1,5 +1,5 @@
-//! What each command and each query needs to be allowed. Commands are asked about before they are proposed, so that no
-//! entry of the log needs a token; a new command does not compile without an answer here.
+//! The permissions that each command and query requires. Commands are authorized before they are proposed, so log
+//! entries carry no token. The matches are exhaustive, so that a new command does not compile without a decision here.
 
 use super::{Access, Authorizer, Resource, Right};
 use crate::command::{Command, Deregister, KvCommand, MeshCommand, PreparedCommand, Register, SessionCommand};
@@ -10,14 +10,14 @@ use crate::replication::ReplicationCommand;
 use crate::store::Store;
 use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
 
-/// Why something may not be done.
+/// Why a request is denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denied {
-    /// This right is missing.
+    /// This permission is missing.
     Lacks(Right),
-    /// Operations of a transaction, counted from 0, with the right that each lacks.
+    /// The denied operations of a transaction, by position, each with the permission that it lacks.
     Operations(Vec<(usize, Right)>),
-    /// It is not there, and to remove anything whatsoever from its node takes a right that is missing.
+    /// The row to remove does not exist, and the caller may not write its node.
     Unknown(TxnThing),
     /// Only the leader itself does this.
     Leader,
@@ -29,19 +29,16 @@ impl From<Right> for Denied {
     }
 }
 
+/// `Err` holds the permission that is missing.
 type Asked = Result<(), Right>;
 
-fn ask(may: &dyn Authorizer, access: Access, resource: Resource, name: &str) -> Asked {
-    may.ask(access, resource, name)
-}
-
 impl Command {
-    /// Whether a client may have this done.
+    /// Checks that the caller may run this command.
     ///
     /// # Errors
-    /// [`Denied`], naming the first right that is missing.
+    /// [`Denied`], with the first missing permission.
     pub fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
-        let write = |resource, name: &str| ask(may, Access::Write, resource, name);
+        let write = |resource, name: &str| may.ask(Access::Write, resource, name);
         match self {
             Self::Register(register) => self::register(register, store, may)?,
             Self::Deregister(what) => return deregister(what, store, may),
@@ -55,7 +52,7 @@ impl Command {
                 let of = |id| store.session(id).map_or(Ok(()), |session| write(Resource::Session, &session.node));
                 match command {
                     SessionCommand::Create(session) => write(Resource::Session, &session.node)?,
-                    // One that is unknown has no node, and to end it does nothing.
+                    // An unknown session has no node to check, and the command then does nothing.
                     SessionCommand::Renew(id) | SessionCommand::Destroy(id) => of(*id)?,
                     SessionCommand::Expire { .. } => return Err(Denied::Leader),
                 }
@@ -99,10 +96,7 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
             config_entry(entry.kind(), entry.name(), store, may)?;
             // A chain reveals the services that it leads to.
             if matches!(entry.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter) {
-                entry
-                    .destinations()
-                    .into_iter()
-                    .try_for_each(|name| ask(may, Access::Read, Resource::Service, name))?;
+                entry.destinations().into_iter().try_for_each(|name| may.ask(Access::Read, Resource::Service, name))?;
             }
         }
         MeshCommand::Delete { kind, name, .. } => config_entry(*kind, name, store, may)?,
@@ -112,7 +106,7 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
             name.map_or(Ok(()), |name| config_entry(Kind::ServiceIntentions, name, store, may))?;
         }
         MeshCommand::ConfigureCa(_) | MeshCommand::DelegateCa { .. } => {
-            ask(may, Access::Write, Resource::Operator, "")?
+            may.ask(Access::Write, Resource::Operator, "")?
         }
         MeshCommand::PruneRoots { .. } => return Err(Denied::Leader),
     }
@@ -130,14 +124,14 @@ fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> 
     spellings.try_for_each(|name| kind.permit(Access::Write, name, may))
 }
 
-/// What is not said about the node counts as unchanged only for one that is left as it is.
+/// A registration needs `node:write` only if it creates or changes the node.
 fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Asked {
     let Register { node, skip_node_update, service, checks } = register;
     let same = store.node(&node.name).is_some_and(|old| {
-        let id = node.id.is_none() || node.id == old.id;
-        let rest =
-            (&node.address, &node.tagged_addresses, &node.meta) == (&old.address, &old.tagged_addresses, &old.meta);
-        *skip_node_update || id && rest
+        let same_id = node.id.is_none() || node.id == old.id;
+        let same_fields =
+            node.address == old.address && node.tagged_addresses == old.tagged_addresses && node.meta == old.meta;
+        *skip_node_update || (same_id && same_fields)
     });
     // Success alone would reveal the node and its address.
     let is_probe = service.is_none() && checks.is_empty() && !may.node_read(&node.name);
@@ -152,7 +146,8 @@ fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Asked {
             .as_ref()
             .filter(|service| folded(id_or_name(&service.id, &service.name)) == folded(&check.service_id));
         match along {
-            Some(service) => ask(may, Access::Write, Resource::Service, &service.name)
+            Some(service) => may
+                .ask(Access::Write, Resource::Service, &service.name)
                 .and_then(|()| replaced(&node.name, check, store, may)),
             None => of_check(&node.name, check, store, may),
         }
@@ -166,33 +161,34 @@ const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
 
 /// An instance replaces the one that has its id.
 fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Asked {
-    ask(may, Access::Write, Resource::Service, &service.name)?;
+    may.ask(Access::Write, Resource::Service, &service.name)?;
     // A proxy gets the traffic of its destination.
-    Proxy::destination_of(service).map_or(Ok(()), |name| ask(may, Access::Write, Resource::Service, &name))?;
+    Proxy::destination_of(service).map_or(Ok(()), |name| may.ask(Access::Write, Resource::Service, &name))?;
     let old = store.service(node, id_or_name(&service.id, &service.name));
-    old.map_or(Ok(()), |old| ask(may, Access::Write, Resource::Service, &old.name))
+    old.map_or(Ok(()), |old| may.ask(Access::Write, Resource::Service, &old.name))
 }
 
-/// A node's name counts as the catalog has it, which finds it in any case.
+/// Rules are case-sensitive and the catalog is not, so the stored spelling of the node's name is checked.
 fn of_node(name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
-    let write = |name| ask(may, Access::Write, Resource::Node, name);
+    let write = |name| may.ask(Access::Write, Resource::Node, name);
     let stored = store.node(name).map_or(name, |node| &node.name);
     // The stored spelling in a refusal would reveal the node.
     write(stored).or_else(|right| if may.node_read(stored) { Err(right) } else { write(name).and(Err(right)) })
 }
 
-/// A node takes the place of the one that had its id.
+/// A node replaces the one that has its id, so both must be writable.
 fn put_node(node: &Node, store: &Store, may: &dyn Authorizer) -> Asked {
     of_node(&node.name, store, may)?;
     node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| of_node(&old.name, store, may))
 }
 
-/// What a sequencer is compared with, the answer tells.
+/// A refusal reveals the lock's current holder, so the key must be readable.
 fn fenced(fence: &Sequencer, may: &dyn Authorizer) -> Asked {
-    ask(may, Access::Read, Resource::Key, &fence.key)
+    may.ask(Access::Read, Resource::Key, &fence.key)
 }
 
-/// A check belongs to its service, or else to its node. So does the one whose place it takes.
+/// Requires write access to the owner of a check (its service, or else its node), and to the owner of the check that it
+/// replaces.
 fn of_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Asked {
     of_owner(node, &check.service_id, store, may)?;
     replaced(node, check, store, may)
@@ -210,13 +206,13 @@ fn of_owner(node: &str, service: &str, store: &Store, may: &dyn Authorizer) -> A
             if !may.service_read(&service.name) {
                 of_node(node, store, may)?;
             }
-            ask(may, Access::Write, Resource::Service, &service.name)
+            may.ask(Access::Write, Resource::Service, &service.name)
         }
         None => of_node(node, store, may),
     }
 }
 
-/// Who may write a node may remove all that is on it.
+/// `node:write` allows removing anything on the node.
 fn deregister(what: &Deregister, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
     let (Deregister::Node(node) | Deregister::Service(node, _) | Deregister::Check(node, _)) = what;
     let of_node = of_node(node, store, may);
@@ -226,12 +222,12 @@ fn deregister(what: &Deregister, store: &Store, may: &dyn Authorizer) -> Result<
     match what {
         Deregister::Node(_) => of_node?,
         Deregister::Service(_, id) => match store.service(node, id) {
-            Some(service) => ask(may, Access::Write, Resource::Service, &service.name)?,
+            Some(service) => may.ask(Access::Write, Resource::Service, &service.name)?,
             None => return Err(Denied::Unknown(TxnThing::Service(node.clone(), id.clone()))),
         },
         Deregister::Check(_, id) => match store.check(node, id) {
             Some(check) if check.service_id.is_empty() => of_node?,
-            Some(check) => ask(may, Access::Write, Resource::Service, &check.service_name)?,
+            Some(check) => may.ask(Access::Write, Resource::Service, &check.service_name)?,
             None => return Err(Denied::Unknown(TxnThing::Check(node.clone(), id.clone()))),
         },
     }
@@ -244,7 +240,7 @@ fn key(command: &KvCommand, may: &dyn Authorizer) -> Asked {
         KvCommand::DeleteTree { .. } | KvCommand::Sequence { .. } => Access::WriteBelow,
         _ => Access::Write,
     };
-    ask(may, access, Resource::Key, command.key())
+    may.ask(access, Resource::Key, command.key())
 }
 
 fn operations(txn: &Txn, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
@@ -272,12 +268,13 @@ fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Asked {
     }
 }
 
-/// What is read is left out of the answer row by row, but whether an operation succeeds tells something as well.
+/// Rows that are read are filtered afterwards. But whether a condition holds also reveals something, so those need a
+/// permission here.
 fn look(look: &TxnLook, may: &dyn Authorizer) -> Asked {
     match look {
-        TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => ask(may, Access::Read, Resource::Key, key),
+        TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => may.ask(Access::Read, Resource::Key, key),
         // As in Consul.
-        TxnLook::NoKey(key) => ask(may, Access::Write, Resource::Key, key),
+        TxnLook::NoKey(key) => may.ask(Access::Write, Resource::Key, key),
         TxnLook::Key(_)
         | TxnLook::KeyOrEmpty(_)
         | TxnLook::Tree(_)
@@ -288,7 +285,7 @@ fn look(look: &TxnLook, may: &dyn Authorizer) -> Asked {
 }
 
 impl TxnRow {
-    /// Whether it may be in an answer.
+    /// Whether the caller may read it.
     pub fn is_seen(&self, may: &dyn Authorizer) -> bool {
         match self {
             Self::Key(row) | Self::KeyOnly(row) => may.key_read(row.key()),
@@ -303,20 +300,20 @@ impl TxnRow {
 }
 
 impl PreparedQuery {
-    /// Whether rules can be about it: one without a name is known to those who have its id.
+    /// Whether ACL rules apply to it. An unnamed query is protected only by its id.
     pub const fn has_rights(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }
 }
 
 impl Query {
-    /// Whether a client may ask this at all. Of the answer, it only sees what it may. `listed`: to see all keys with a
-    /// prefix takes a right of its own.
+    /// Checks that the caller may run this query at all; its rows are filtered separately. With `listed`, listing the
+    /// keys under a prefix needs the `list` permission.
     ///
     /// # Errors
-    /// [`Denied`], naming the right that is missing.
+    /// [`Denied`], with the missing permission.
     pub fn permit(&self, store: &Store, may: &dyn Authorizer, listed: bool) -> Result<(), Denied> {
-        let read = |resource, name: &str| ask(may, Access::Read, resource, name);
+        let read = |resource, name: &str| may.ask(Access::Read, resource, name);
         let of_query = |query: &PreparedQuery| match query.has_rights() {
             true => read(Resource::Query, &query.name),
             false => Ok(()),
@@ -324,7 +321,7 @@ impl Query {
         match self {
             Self::KvGet { key } => read(Resource::Key, key)?,
             Self::KvList { prefix } | Self::KvKeys { prefix, .. } if listed => {
-                ask(may, Access::List, Resource::Key, prefix)?;
+                may.ask(Access::List, Resource::Key, prefix)?;
             }
             Self::Coordinate { node } => {
                 read(Resource::Node, store.node(node).map_or(&**node, |found| &found.name))?;

@@ -1,7 +1,7 @@
-//! All rules of a token as one value that decides quickly.
+//! The rules of a token, merged and sorted for fast lookups.
 //!
-//! Rules with equal names are merged: the strongest counts. Of the rest, a rule for exactly this name decides, or else the
-//! one with the longest prefix; the order in which they were written means nothing.
+//! Of rules with equal names, the highest [`Level`] applies. A rule for the exact name takes precedence, then the one
+//! with the longest prefix. The order of the rules does not matter.
 
 use super::{Access, Authorizer, Level, Resource, Rule};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// What a token may do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rights {
-    /// Whether that is allowed which no rule is about. Never for access control itself.
+    /// The default policy: whether to allow what no rule matches. It never applies to the `acl` resource.
     open: bool,
     /// Both sorted by resource and name.
     exact: Vec<Entry>,
@@ -25,7 +25,7 @@ struct Entry {
 }
 
 impl Rights {
-    /// What these rules give together. `open`: whether that is allowed which none of them is about.
+    /// Merges rules. `open` is the default policy: whether to allow what no rule matches.
     pub fn new<'a>(open: bool, rules: impl IntoIterator<Item = &'a Rule>) -> Self {
         let mut merged: [BTreeMap<(Resource, &str), Level>; 2] = Default::default();
         for rule in rules {
@@ -33,9 +33,12 @@ impl Rights {
             *level = rule.level.max(*level);
         }
         let [exact, prefixes] = merged.map(|mut merged| {
-            // A service that may be seen shows who may connect to it, unless a rule says more of that.
-            let services: Vec<_> =
-                merged.iter().filter(|((of, _), _)| *of == Resource::Service).map(|(k, l)| (k.1, *l)).collect();
+            // Reading a service implies reading its intentions, unless a rule for them says otherwise.
+            let services: Vec<_> = merged
+                .iter()
+                .filter(|((of, _), _)| *of == Resource::Service)
+                .map(|((_, name), level)| (*name, *level))
+                .collect();
             for (name, level) in services {
                 let shown = if level.allows(Access::Read) { Level::Read } else { Level::Deny };
                 merged.entry((Resource::Intention, name)).or_insert(shown);
@@ -88,7 +91,8 @@ impl Rights {
             if rest.starts_with(&*last.name) {
                 return Some(last);
             }
-            // What sorts before this entry and is a prefix of the name is a prefix of both.
+            // Any earlier entry that is a prefix of the name is also a prefix of this entry, so continue with their
+            // common prefix.
             let common = rest.bytes().zip(last.name.bytes()).take_while(|(a, b)| a == b).count();
             rest = &rest[..rest.floor_char_boundary(common)];
         }
@@ -99,7 +103,7 @@ impl Rights {
         self.exact.iter().chain(&self.prefixes).filter(move |entry| entry.resource == resource)
     }
 
-    /// The prefix must be writable as such, and no rule for anything below it may give less.
+    /// Whether a whole subtree is writable: the prefix must be, and no rule below it may grant less.
     fn allows_below(&self, resource: Resource, prefix: &str) -> bool {
         let writes = |level: Level| level.allows(Access::Write);
         let below = self.about(resource).filter(|entry| entry.name.starts_with(prefix));
@@ -107,14 +111,14 @@ impl Rights {
             && below.map(|entry| entry.level).all(writes)
     }
 
-    /// Intentions that lead to every service: any one that may be seen shows them; to change them needs the right to all.
+    /// Decides for the destination `*`: reading needs access to any one service's intentions, writing to those of all.
     fn allows_for_all(&self, access: Access) -> bool {
         let mut each = self.decisions(Resource::Intention, access);
         if access == Access::Read { each.any(|allowed| allowed) } else { each.all(|allowed| allowed) }
     }
 }
 
-/// Where an entry with this name is, or would be.
+/// The position of the entry with this name, or where it would be inserted.
 fn place(entries: &[Entry], resource: Resource, name: &str) -> Result<usize, usize> {
     entries.binary_search_by(|entry| (entry.resource, &*entry.name).cmp(&(resource, name)))
 }

@@ -1,9 +1,9 @@
-//! One rule, and the words that rules are made of.
+//! ACL rules and their parts.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What a rule may be about.
+/// The kinds of resources that rules apply to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Resource {
     /// Tokens, policies, roles, and backups, which hold them.
@@ -16,7 +16,7 @@ pub enum Resource {
     Intention,
     /// Keys.
     Key,
-    /// The keys of gossip.
+    /// The gossip keys.
     Keyring,
     /// The settings of the mesh.
     Mesh,
@@ -76,7 +76,7 @@ impl Resource {
         Self::ALL.into_iter().find(|resource| resource.word() == word)
     }
 
-    /// Whether there are several, with names.
+    /// Whether rules for it name an individual resource.
     pub const fn has_names(self) -> bool {
         !matches!(self, Self::Acl | Self::Keyring | Self::Mesh | Self::Operator | Self::Peering)
     }
@@ -106,7 +106,7 @@ impl Access {
     }
 }
 
-/// What a rule gives. Of two rules for the same, the later one in this order counts.
+/// The access that a rule grants. Of two rules for the same resource, the higher level applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
     /// To see it.
@@ -148,14 +148,14 @@ impl Level {
     }
 }
 
-/// What may be done with one resource, or with all whose names begin alike.
+/// Grants access to one resource, or to all whose names have a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rule {
     /// What it is about.
     pub resource: Resource,
     /// Which one; empty for those without names.
     pub name: String,
-    /// Whether `name` is only the beginning of the names that it is about.
+    /// Whether `name` is a prefix.
     pub prefix: bool,
     /// What it gives.
     pub level: Level,
@@ -204,7 +204,7 @@ impl fmt::Display for Quoted<'_> {
     }
 }
 
-/// Something that a client needs to be allowed.
+/// A permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Right {
     /// What is to be done.
@@ -216,7 +216,7 @@ pub struct Right {
 }
 
 impl Right {
-    /// To do this with the resource of this name.
+    /// The permission for this access to the named resource.
     pub fn new(access: Access, resource: Resource, name: &str) -> Self {
         Self { access, resource, name: name.to_owned() }
     }

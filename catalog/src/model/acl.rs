@@ -1,4 +1,4 @@
-//! What access control is made of: policies, roles and tokens, and what turns a login into a token.
+//! The rows of the ACL system: policies, roles, tokens, auth methods and binding rules.
 
 use super::Index;
 use crate::acl::{PolicyTemplate, Rule};
@@ -30,20 +30,20 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Rules under a name.
+/// A named set of rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclPolicy {
-    /// Drawn at random; those that every datacenter has begin with zeros.
+    /// Random, except for built-in policies.
     pub id: Uuid,
     /// Unique.
     pub name: String,
-    /// For people.
+    /// Free text.
     pub description: String,
     /// The rules as they were written.
     pub text: String,
-    /// What `text` says.
+    /// The parsed form of `text`.
     pub rules: Vec<Rule>,
-    /// Where it counts; empty: everywhere.
+    /// The datacenters where it applies; empty for all.
     pub datacenters: Vec<String>,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -52,9 +52,9 @@ pub struct AclPolicy {
 }
 
 impl AclPolicy {
-    /// Its rules allow everything.
+    /// The id of `global-management`, which allows everything.
     pub const MANAGEMENT: Uuid = Uuid::from_u128(1);
-    /// Its rules allow to see everything.
+    /// The id of `builtin/global-read-only`, which allows reading everything.
     pub const READ_ONLY: Uuid = Uuid::from_u128(2);
 
     /// Whether this is the ID of a policy that every datacenter has.
@@ -63,7 +63,7 @@ impl AclPolicy {
     }
 }
 
-/// What a token or a role gives. Links to what has been deleted give nothing.
+/// The sources of a token's or a role's permissions. Links to deleted policies and roles are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     /// Ids of policies.
@@ -78,45 +78,45 @@ pub struct Grants {
     pub templates: Vec<TemplatedPolicy>,
 }
 
-/// The rights of a service.
+/// The permissions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceIdentity {
     /// Its name.
     pub service: String,
-    /// Where they count; empty: everywhere.
+    /// The datacenters where they apply; empty for all.
     pub datacenters: Vec<String>,
 }
 
-/// The rights of an agent.
+/// The permissions of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     /// The name of its node.
     pub node: String,
-    /// Where they count.
+    /// The datacenter where they apply.
     pub datacenter: String,
 }
 
-/// The rights that a template gives.
+/// The permissions of a policy template.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemplatedPolicy {
     /// The template.
     pub template: PolicyTemplate,
-    /// What it is filled in with; empty if it takes nothing.
+    /// The template's variable; empty if it has none.
     pub name: String,
-    /// Where they count; empty: everywhere.
+    /// The datacenters where they apply; empty for all.
     pub datacenters: Vec<String>,
 }
 
-/// What several tokens have in common.
+/// A named set of grants that tokens can share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclRole {
-    /// Drawn at random.
+    /// Random.
     pub id: Uuid,
     /// Unique.
     pub name: String,
-    /// For people.
+    /// Free text.
     pub description: String,
-    /// What it gives.
+    /// Its permissions.
     pub grants: Grants,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -124,26 +124,27 @@ pub struct AclRole {
     pub modify_index: Index,
 }
 
-/// What a client proves by its secret that it may do.
+/// An ACL token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Names it in lists and messages. Drawn at random.
+    /// Its public, random id.
     pub accessor: Uuid,
-    /// Unique. A client that knows it may do what the token gives.
+    /// Unique. A client that presents it has the token's permissions.
     pub secret: Secret,
-    /// SHA-256 of the secret, by which the token is found: how long that takes tells nothing of the secret.
+    /// The SHA-256 of the secret. Tokens are looked up by it, so that the time of a lookup reveals nothing about a
+    /// secret.
     pub digest: [u8; 32],
-    /// For people.
+    /// Free text.
     pub description: String,
-    /// What it gives.
+    /// Its permissions.
     pub grants: Grants,
-    /// Whether it counts in this datacenter only.
+    /// Whether it is valid only in this datacenter.
     pub local: bool,
     /// The auth method whose login made it; empty for others.
     pub method: String,
     /// Unix time in ms at which it was made.
     pub created_ms: u64,
-    /// Unix time in ms from which on it is unknown.
+    /// Unix time in ms at which it expires.
     pub expires_ms: Option<u64>,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -152,10 +153,10 @@ pub struct Token {
 }
 
 impl Token {
-    /// The accessor of the token that speaks for clients without one.
+    /// The accessor of the token that applies to requests without one.
     pub const ANONYMOUS: Uuid = Uuid::from_u128(2);
 
-    /// Whether it has ended at this Unix time in ms.
+    /// Whether it has expired at this Unix time in ms.
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|end| end <= now_ms)
     }
@@ -172,22 +173,22 @@ pub struct TokenSpelling {
     pub expiry: String,
 }
 
-/// How clients that are known elsewhere get tokens.
+/// Lets clients exchange a credential of another system for a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthMethod {
     /// Unique.
     pub name: String,
-    /// What kind of proof it takes: `jwt`.
+    /// Its type: `jwt`.
     pub kind: String,
-    /// For people.
+    /// Free text.
     pub display_name: String,
-    /// For people.
+    /// Free text.
     pub description: String,
-    /// How long its tokens live; zero: until they are given back.
+    /// The lifetime of its tokens; zero means until logout.
     pub max_token_ttl: Duration,
-    /// Whether its tokens count in all datacenters (`global`) or in one (`local`); empty as well.
+    /// `global` if its tokens are valid in all datacenters; otherwise `local` or empty.
     pub locality: String,
-    /// What proofs have to fulfil, as JSON.
+    /// How credentials are validated, in JSON.
     pub config: String,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -195,22 +196,22 @@ pub struct AuthMethod {
     pub modify_index: Index,
 }
 
-/// What a login gives.
+/// Grants permissions to the logins that match its selector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindingRule {
-    /// Drawn at random.
+    /// Random.
     pub id: Uuid,
-    /// For people.
+    /// Free text.
     pub description: String,
     /// The auth method that it belongs to.
     pub method: String,
-    /// Which logins it is about; empty: all.
+    /// Selects the logins that it applies to; empty for all.
     pub selector: String,
     /// What kind of thing `name` is: `service`, `node`, `role`, `policy` or `templated-policy`.
     pub kind: String,
-    /// What is given. Parts like `${value.name}` are filled in.
+    /// The name of what is granted. Variables such as `${value.name}` are interpolated.
     pub name: String,
-    /// What a templated policy is filled in with.
+    /// The variable of a templated policy.
     pub variable: Option<String>,
     /// The entry of the log that created it.
     pub create_index: Index,

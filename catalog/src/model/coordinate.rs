@@ -7,9 +7,10 @@ use std::time::Duration;
 /// The dimensions of the space in which nodes are placed.
 pub const DIMENSIONS: usize = 8;
 
-/// A node's place in a space whose distances are round-trip times in seconds: Vivaldi's (Dabek et al., SIGCOMM 2004), with
-/// a height for the way from the node to that space (section 5.4), and an adjustment for what no space can show (Lee et al.,
-/// "On Suitability of Euclidean Embedding for Host-Based Network Coordinate Systems", 2010). Every number is finite.
+/// A Vivaldi coordinate (Dabek et al., SIGCOMM 2004): a point in a space whose distances are round-trip times in
+/// seconds. The height models the node's access link (section 5.4). The adjustment corrects for what a Euclidean space
+/// cannot represent (Lee et al., "On Suitability of Euclidean Embedding for Host-Based Network Coordinate Systems",
+/// 2010). Every number is finite.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Numbers", into = "Numbers")]
 pub struct Coordinate {
@@ -59,7 +60,7 @@ impl Coordinate {
         &self.vector
     }
 
-    /// Seconds to the space itself.
+    /// The latency of the node's access link, in seconds.
     pub const fn height(&self) -> f64 {
         self.height
     }
@@ -80,7 +81,7 @@ impl Coordinate {
         squares.sum::<f64>().sqrt() + self.height + other.height
     }
 
-    /// The round trip to be expected, in seconds.
+    /// The estimated round-trip time, in seconds.
     pub fn distance(&self, other: &Self) -> f64 {
         let raw = self.raw_distance(other);
         let adjusted = raw + self.adjustment + other.adjustment;

@@ -1,4 +1,4 @@
-//! What has changed lately, for those who look for a cause.
+//! The journal of recent changes, for troubleshooting.
 
 use super::{CheckId, Index, NodeName, ServiceId, ServiceName, Status};
 use serde::{Deserialize, Serialize};
@@ -18,27 +18,27 @@ pub struct JournalEntry {
 /// What can happen to something of the catalog, or to a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// A node came, changed, or went with all that was on it.
+    /// A node was added, changed, or removed with everything on it.
     Node {
         /// Its name.
         node: NodeName,
-        /// What became of it.
+        /// The kind of change.
         turn: Turn,
     },
-    /// So did an instance of a service.
+    /// An instance of a service was added, changed or removed.
     Service {
-        /// Where it is.
+        /// Its node.
         node: NodeName,
         /// Its id.
         id: ServiceId,
         /// Its service.
         service: ServiceName,
-        /// What became of it.
+        /// The kind of change.
         turn: Turn,
     },
     /// The status of a check changed.
     Check {
-        /// Where it is.
+        /// Its node.
         node: NodeName,
         /// Its id.
         id: CheckId,
@@ -53,46 +53,46 @@ pub enum Event {
         /// The beginning of the output that came with it.
         output: Arc<str>,
     },
-    /// A key was written or deleted. Its value is not told.
+    /// A key was written or deleted. Its value is not recorded.
     Key {
         /// The key.
         key: Arc<str>,
-        /// What became of it.
+        /// The kind of change.
         turn: Turn,
     },
-    /// The leader saw this of a server.
+    /// The leader observed a change of a server's state.
     Server {
         /// Its name.
         node: NodeName,
-        /// How it is from then on.
+        /// Its new state.
         state: ServerState,
     },
 }
 
-/// What became of something.
+/// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Turn {
-    /// It is new.
+    /// It was added.
     Came,
-    /// It differs from what it was.
+    /// It was modified.
     Changed,
-    /// It is there no more.
+    /// It was removed.
     Went,
 }
 
-/// How a server is, as its leader sees it.
+/// A server's state, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServerState {
     /// It has become the leader.
     Leads,
     /// It follows the leader closely.
     Follows,
-    /// It is behind the log of the leader by more than it may be.
+    /// Its log lags behind the leader's by more than the limit.
     Trails {
         /// By how many entries, when that was noticed.
         entries: u64,
     },
-    /// The leader does not hear it.
+    /// It does not respond to the leader.
     Silent,
 }
 
@@ -152,11 +152,11 @@ impl Event {
     }
 }
 
-/// A service that is asked for, and from where on a node.
+/// A service that is looked up from a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dependency {
-    /// The instance that asks; empty if only its node is known.
+    /// The instance that looks it up; empty if only the node is known.
     pub by: ServiceId,
-    /// The service that it asks for.
+    /// The service that is looked up.
     pub service: ServiceName,
 }

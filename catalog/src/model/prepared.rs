@@ -14,7 +14,7 @@ pub struct PreparedQuery {
     pub name: String,
     /// The query is deleted when this session ends.
     pub session: Option<Uuid>,
-    /// The token whose rights apply when the query is run; empty: those of the client.
+    /// The token whose permissions apply when the query is run; empty for the caller's.
     pub token: String,
     /// The strings of `service` are filled in from the name that is asked for.
     pub template: Template,
@@ -59,7 +59,7 @@ pub struct ServiceQuery {
     pub failover: Failover,
     /// Leave out instances in warning too, not only critical ones.
     pub only_passing: bool,
-    /// Checks that are not looked at.
+    /// Checks whose status is ignored.
     pub ignore_checks: Vec<String>,
     /// Sort by distance from this node, from `_agent` (the agent that was asked) or from `_ip` (the client); empty: in
     /// random order.
@@ -70,22 +70,22 @@ pub struct ServiceQuery {
     pub node_meta: BTreeMap<String, String>,
     /// Metadata that they must have themselves.
     pub service_meta: BTreeMap<String, String>,
-    /// Only those that speak the mesh's protocol.
+    /// Only proxies and native instances of the mesh.
     pub connect: bool,
 }
 
-/// Where else to look: at the nearest datacenters, then at those named; or at targets.
+/// Where to fail over to: the nearest datacenters and then the named ones, or else the targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failover {
     /// Number of nearest datacenters to try.
     pub nearest: u32,
-    /// Datacenters, in this order. Unknown ones are passed over.
+    /// Datacenters, in this order. Unknown ones are ignored.
     pub datacenters: Vec<String>,
     /// Targets that replace both of the above.
     pub targets: Vec<FailoverTarget>,
 }
 
-/// One place to look at.
+/// One destination of a failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailoverTarget {
     /// A peer of the cluster.

@@ -122,7 +122,7 @@ impl fmt::Display for BadText {
 
 impl std::error::Error for BadText {}
 
-/// Fills in a text: each `${…}` by the word that it stands for; `$${` stands for `${`.
+/// Replaces each `${…}` in a text by the value of its expression. `$${` stands for a literal `${`.
 pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadText>) -> Result<String, BadText> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
@@ -151,7 +151,7 @@ pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadTex
     Ok(filled)
 }
 
-/// The line and the column behind this text.
+/// The line and column at the end of this text.
 fn place(before: &str) -> String {
     let (line, rest) = before.split('\n').enumerate().last().unwrap_or_default();
     format!("{}:{}", line + 1, rest.chars().count() + 1)
@@ -167,7 +167,7 @@ impl BadText {
     }
 }
 
-/// What can be filled in.
+/// The values of a template's variables.
 struct Words<'a> {
     name: &'a str,
     prefix: &'a str,
