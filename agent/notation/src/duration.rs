@@ -37,22 +37,22 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
             _ => return Err(bad()),
         };
         rest = &rest[unit..];
-        nanos = spanned(number, unit_nanos).and_then(|span| nanos.checked_add(span)).ok_or_else(bad)?;
+        nanos = to_nanos(number, unit_nanos).and_then(|span| nanos.checked_add(span)).ok_or_else(bad)?;
     }
     if nanos > i64::MAX as u64 { Err(bad()) } else { Ok(Duration::from_nanos(nanos)) }
 }
 
 /// Multiplies a decimal number by a unit, in integers: floats would lose nanoseconds of long durations.
-fn spanned(number: &str, unit: u64) -> Option<u64> {
+fn to_nanos(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
         return None;
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
     // A unit has at most 13 digits, so decimals after the 18th are less than a nanosecond.
-    let kept = &fraction[..fraction.len().min(18)];
-    let part: u64 = if kept.is_empty() { 0 } else { kept.parse().ok()? };
-    let part = u128::from(part) * u128::from(unit) / 10_u128.pow(u32::try_from(kept.len()).ok()?);
+    let decimals = &fraction[..fraction.len().min(18)];
+    let part: u64 = if decimals.is_empty() { 0 } else { decimals.parse().ok()? };
+    let part = u128::from(part) * u128::from(unit) / 10_u128.pow(u32::try_from(decimals.len()).ok()?);
     whole.checked_mul(unit)?.checked_add(u64::try_from(part).ok()?)
 }
 

@@ -30,7 +30,7 @@ impl From<Right> for Denied {
 }
 
 /// `Err` holds the permission that is missing.
-type Asked = Result<(), Right>;
+type Authorized = Result<(), Right>;
 
 impl Command {
     /// Checks that the caller may run this command.
@@ -44,7 +44,7 @@ impl Command {
             Self::Deregister(what) => return deregister(what, store, may),
             Self::Kv(command) => key(command, may)?,
             Self::Fenced(fence, command) => {
-                fenced(fence, may)?;
+                read_fence(fence, may)?;
                 key(command, may)?;
             }
             Self::Txn(txn) => return operations(txn, store, may),
@@ -71,9 +71,9 @@ impl Command {
             }
             Self::Restore(_) | Self::Acl(_) => write(Resource::Acl, "")?,
             Self::Autopilot { .. } | Self::Signing(_) => write(Resource::Operator, "")?,
-            Self::Coordinate(placed) => of_node(&placed.node, store, may)?,
-            Self::Depend { node, .. } | Self::Conditions { node, .. } => of_node(node, store, may)?,
-            Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
+            Self::Coordinate(placed) => write_node(&placed.node, store, may)?,
+            Self::Depend { node, .. } | Self::Conditions { node, .. } => write_node(node, store, may)?,
+            Self::Drain { node, service_id, .. } => write_check(node, &Check::maintenance(service_id, ""), store, may)?,
             Self::Mesh(command) => return mesh(command, store, may),
             Self::Replication(ReplicationCommand::Start { .. } | ReplicationCommand::Stop) => write(Resource::Acl, "")?,
             Self::Authority(_)
@@ -115,7 +115,7 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
 
 /// Rules are case-sensitive, and an entry applies to its name in any case. So a write also needs the permission for
 /// the spelling of the entry that it replaces, and for those of the registered service and its proxies.
-fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
+fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
     let stored = store.config_entries().get(kind, name).map(|row| row.entry.name());
     let key = folded(name);
     let registered = store.services.of_name(&key).map(|service| service.name.as_str());
@@ -125,7 +125,7 @@ fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> 
 }
 
 /// A registration needs `node:write` only if it creates or changes the node.
-fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Asked {
+fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Authorized {
     let Register { node, skip_node_update, service, checks } = register;
     let same = store.node(&node.name).is_some_and(|old| {
         let same_id = node.id.is_none() || node.id == old.id;
@@ -142,14 +142,14 @@ fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Asked {
         put_service(&node.name, service, store, may)?;
     }
     checks.iter().try_for_each(|check| {
-        let along = service
+        let registered_with = service
             .as_ref()
             .filter(|service| folded(id_or_name(&service.id, &service.name)) == folded(&check.service_id));
-        match along {
+        match registered_with {
             Some(service) => may
                 .ask(Access::Write, Resource::Service, &service.name)
-                .and_then(|()| replaced(&node.name, check, store, may)),
-            None => of_check(&node.name, check, store, may),
+                .and_then(|()| write_replaced_check(&node.name, check, store, may)),
+            None => write_check(&node.name, check, store, may),
         }
     })
 }
@@ -160,7 +160,7 @@ const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
 }
 
 /// An instance replaces the one that has its id.
-fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Asked {
+fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Authorized {
     may.ask(Access::Write, Resource::Service, &service.name)?;
     // A proxy gets the traffic of its destination.
     Proxy::destination_of(service).map_or(Ok(()), |name| may.ask(Access::Write, Resource::Service, &name))?;
@@ -169,7 +169,7 @@ fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorize
 }
 
 /// Rules are case-sensitive and the catalog is not, so the stored spelling of the node's name is checked.
-fn of_node(name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
+fn write_node(name: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
     let write = |name| may.ask(Access::Write, Resource::Node, name);
     let stored = store.node(name).map_or(name, |node| &node.name);
     // The stored spelling in a refusal would reveal the node.
@@ -177,56 +177,56 @@ fn of_node(name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
 }
 
 /// A node replaces the one that has its id, so both must be writable.
-fn put_node(node: &Node, store: &Store, may: &dyn Authorizer) -> Asked {
-    of_node(&node.name, store, may)?;
-    node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| of_node(&old.name, store, may))
+fn put_node(node: &Node, store: &Store, may: &dyn Authorizer) -> Authorized {
+    write_node(&node.name, store, may)?;
+    node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| write_node(&old.name, store, may))
 }
 
 /// A refusal reveals the lock's current holder, so the key must be readable.
-fn fenced(fence: &Sequencer, may: &dyn Authorizer) -> Asked {
+fn read_fence(fence: &Sequencer, may: &dyn Authorizer) -> Authorized {
     may.ask(Access::Read, Resource::Key, &fence.key)
 }
 
 /// Requires write access to the owner of a check (its service, or else its node), and to the owner of the check that it
 /// replaces.
-fn of_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Asked {
-    of_owner(node, &check.service_id, store, may)?;
-    replaced(node, check, store, may)
+fn write_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Authorized {
+    write_owner(node, &check.service_id, store, may)?;
+    write_replaced_check(node, check, store, may)
 }
 
-fn replaced(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Asked {
+fn write_replaced_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Authorized {
     let old = store.check(node, id_or_name(&check.id, &check.name));
-    old.map_or(Ok(()), |old| of_owner(node, &old.service_id, store, may))
+    old.map_or(Ok(()), |old| write_owner(node, &old.service_id, store, may))
 }
 
-fn of_owner(node: &str, service: &str, store: &Store, may: &dyn Authorizer) -> Asked {
+fn write_owner(node: &str, service: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
     match store.service(node, service).filter(|_| !service.is_empty()) {
         Some(service) => {
             // A caller who may not see the instance is refused as if it did not exist.
             if !may.service_read(&service.name) {
-                of_node(node, store, may)?;
+                write_node(node, store, may)?;
             }
             may.ask(Access::Write, Resource::Service, &service.name)
         }
-        None => of_node(node, store, may),
+        None => write_node(node, store, may),
     }
 }
 
 /// `node:write` allows removing anything on the node.
 fn deregister(what: &Deregister, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
     let (Deregister::Node(node) | Deregister::Service(node, _) | Deregister::Check(node, _)) = what;
-    let of_node = of_node(node, store, may);
-    if of_node.is_ok() {
+    let node_write = write_node(node, store, may);
+    if node_write.is_ok() {
         return Ok(());
     }
     match what {
-        Deregister::Node(_) => of_node?,
+        Deregister::Node(_) => node_write?,
         Deregister::Service(_, id) => match store.service(node, id) {
             Some(service) => may.ask(Access::Write, Resource::Service, &service.name)?,
             None => return Err(Denied::Unknown(TxnThing::Service(node.clone(), id.clone()))),
         },
         Deregister::Check(_, id) => match store.check(node, id) {
-            Some(check) if check.service_id.is_empty() => of_node?,
+            Some(check) if check.service_id.is_empty() => node_write?,
             Some(check) => may.ask(Access::Write, Resource::Service, &check.service_name)?,
             None => return Err(Denied::Unknown(TxnThing::Check(node.clone(), id.clone()))),
         },
@@ -234,7 +234,7 @@ fn deregister(what: &Deregister, store: &Store, may: &dyn Authorizer) -> Result<
     Ok(())
 }
 
-fn key(command: &KvCommand, may: &dyn Authorizer) -> Asked {
+fn key(command: &KvCommand, may: &dyn Authorizer) -> Authorized {
     let access = match command {
         // Which number the key gets is not known yet.
         KvCommand::DeleteTree { .. } | KvCommand::Sequence { .. } => Access::WriteBelow,
@@ -244,19 +244,19 @@ fn key(command: &KvCommand, may: &dyn Authorizer) -> Asked {
 }
 
 fn operations(txn: &Txn, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
-    txn.fence.as_ref().map_or(Ok(()), |fence| fenced(fence, may))?;
-    let lacking = |(at, op): (usize, &TxnOp)| operation(op, store, may).err().map(|right| (at, right));
-    let denied: Vec<_> = txn.ops.iter().enumerate().filter_map(lacking).collect();
+    txn.fence.as_ref().map_or(Ok(()), |fence| read_fence(fence, may))?;
+    let missing = |(at, op): (usize, &TxnOp)| operation(op, store, may).err().map(|right| (at, right));
+    let denied: Vec<_> = txn.ops.iter().enumerate().filter_map(missing).collect();
     if denied.is_empty() { Ok(()) } else { Err(Denied::Operations(denied)) }
 }
 
-fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Asked {
+fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Authorized {
     match op {
         TxnOp::Look(look) => self::look(look, may),
         TxnOp::Kv(command) => key(command, may),
         TxnOp::Put(TxnPut::Node(node), _) => put_node(node, store, may),
         TxnOp::Put(TxnPut::Service(service), _) => put_service(&service.node, service, store, may),
-        TxnOp::Put(TxnPut::Check(check), _) => of_check(&check.node, check, store, may),
+        TxnOp::Put(TxnPut::Check(check), _) => write_check(&check.node, check, store, may),
         TxnOp::Remove(what, _) => match deregister(what, store, may) {
             Ok(()) => Ok(()),
             // The refusal names the node, whatever is missing, as in Consul.
@@ -270,7 +270,7 @@ fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Asked {
 
 /// Rows that are read are filtered afterwards. But whether a condition holds also reveals something, so those need a
 /// permission here.
-fn look(look: &TxnLook, may: &dyn Authorizer) -> Asked {
+fn look(look: &TxnLook, may: &dyn Authorizer) -> Authorized {
     match look {
         TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => may.ask(Access::Read, Resource::Key, key),
         // As in Consul.
@@ -332,8 +332,8 @@ impl Query {
             Self::Mesh(MeshQuery::Merged(query)) => query.permit(store, may, listed)?,
             Self::Mesh(query) => query.permit(store, may)?,
             Self::Txn { looks } => {
-                let lacking = |(at, look): (usize, &TxnLook)| self::look(look, may).err().map(|right| (at, right));
-                let denied: Vec<_> = looks.iter().enumerate().filter_map(lacking).collect();
+                let missing = |(at, look): (usize, &TxnLook)| self::look(look, may).err().map(|right| (at, right));
+                let denied: Vec<_> = looks.iter().enumerate().filter_map(missing).collect();
                 if !denied.is_empty() {
                     return Err(Denied::Operations(denied));
                 }

@@ -40,8 +40,8 @@ impl Rights {
                 .map(|((_, name), level)| (*name, *level))
                 .collect();
             for (name, level) in services {
-                let shown = if level.allows(Access::Read) { Level::Read } else { Level::Deny };
-                merged.entry((Resource::Intention, name)).or_insert(shown);
+                let implied = if level.allows(Access::Read) { Level::Read } else { Level::Deny };
+                merged.entry((Resource::Intention, name)).or_insert(implied);
             }
             let entry =
                 |((resource, name), level): ((Resource, &str), Level)| Entry { resource, name: name.into(), level };
@@ -68,14 +68,14 @@ impl Rights {
 
     /// The decision of each rule about a resource, and that for names without a rule.
     fn decisions(&self, resource: Resource, access: Access) -> impl Iterator<Item = bool> {
-        let rest = self.longest(resource, "").map_or(self.open, |entry| entry.level.allows(access));
-        self.about(resource).map(move |entry| entry.level.allows(access)).chain([rest])
+        let rest = self.longest_prefix(resource, "").map_or(self.open, |entry| entry.level.allows(access));
+        self.entries_of(resource).map(move |entry| entry.level.allows(access)).chain([rest])
     }
 
     /// The entry that decides about this, and whether it is one for a prefix.
     fn entry(&self, resource: Resource, name: &str) -> Option<(&Entry, bool)> {
-        let own = place(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
-        let found = own.map(|entry| (entry, false)).or_else(|| Some((self.longest(resource, name)?, true)));
+        let own = position(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
+        let found = own.map(|entry| (entry, false)).or_else(|| Some((self.longest_prefix(resource, name)?, true)));
         found.or_else(|| match resource {
             Resource::Mesh | Resource::Peering => self.entry(Resource::Operator, ""),
             _ => None,
@@ -83,10 +83,10 @@ impl Rights {
     }
 
     /// The entry with the longest prefix of this name.
-    fn longest(&self, resource: Resource, name: &str) -> Option<&Entry> {
+    fn longest_prefix(&self, resource: Resource, name: &str) -> Option<&Entry> {
         let mut rest = name;
         loop {
-            let end = place(&self.prefixes, resource, rest).map_or_else(|end| end, |at| at + 1);
+            let end = position(&self.prefixes, resource, rest).map_or_else(|end| end, |at| at + 1);
             let last = self.prefixes.get(end.checked_sub(1)?).filter(|entry| entry.resource == resource)?;
             if rest.starts_with(&*last.name) {
                 return Some(last);
@@ -99,15 +99,15 @@ impl Rights {
     }
 
     /// The rules about what is in one resource, exact ones and prefixes.
-    fn about(&self, resource: Resource) -> impl Iterator<Item = &Entry> {
+    fn entries_of(&self, resource: Resource) -> impl Iterator<Item = &Entry> {
         self.exact.iter().chain(&self.prefixes).filter(move |entry| entry.resource == resource)
     }
 
     /// Whether a whole subtree is writable: the prefix must be, and no rule below it may grant less.
     fn allows_below(&self, resource: Resource, prefix: &str) -> bool {
         let writes = |level: Level| level.allows(Access::Write);
-        let below = self.about(resource).filter(|entry| entry.name.starts_with(prefix));
-        self.longest(resource, prefix).map_or(self.open, |entry| writes(entry.level))
+        let below = self.entries_of(resource).filter(|entry| entry.name.starts_with(prefix));
+        self.longest_prefix(resource, prefix).map_or(self.open, |entry| writes(entry.level))
             && below.map(|entry| entry.level).all(writes)
     }
 
@@ -119,7 +119,7 @@ impl Rights {
 }
 
 /// The position of the entry with this name, or where it would be inserted.
-fn place(entries: &[Entry], resource: Resource, name: &str) -> Result<usize, usize> {
+fn position(entries: &[Entry], resource: Resource, name: &str) -> Result<usize, usize> {
     entries.binary_search_by(|entry| (entry.resource, &*entry.name).cmp(&(resource, name)))
 }
 

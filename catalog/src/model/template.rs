@@ -60,9 +60,10 @@ impl PreparedQuery {
             return Ok(query);
         }
         let template = &self.template;
-        let words = Words::new(template, &self.name, name)?;
+        let variables = Variables::new(template, &self.name, name)?;
         for (path, text) in strings(&mut query.service) {
-            let filled = interpolate(text, |expression| words.word(expression)).map_err(|bad| bad.at(text, path))?;
+            let filled =
+                interpolate(text, |expression| variables.evaluate(expression)).map_err(|bad| bad.at(text, path))?;
             *text = filled;
         }
         if template.remove_empty_tags {
@@ -137,12 +138,12 @@ pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadTex
         }
         filled.push_str(before);
         let end = after.find('}').ok_or_else(|| {
-            BadText::Format(format!("parse error at {}: expected \"}}\" but found end of string", place(text)))
+            BadText::Format(format!("parse error at {}: expected \"}}\" but found end of string", position(text)))
         })?;
         let expression = after[..end].trim();
         let before = &text[..text.len() - after.trim_start().len()];
         filled.push_str(word(expression).map_err(|bad| match bad {
-            BadText::Evaluation(cause) => BadText::Evaluation(format!("{}: {cause}", place(before))),
+            BadText::Evaluation(cause) => BadText::Evaluation(format!("{}: {cause}", position(before))),
             bad => bad,
         })?);
         rest = &after[end + 1..];
@@ -152,7 +153,7 @@ pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadTex
 }
 
 /// The line and column at the end of this text.
-fn place(before: &str) -> String {
+fn position(before: &str) -> String {
     let (line, rest) = before.split('\n').enumerate().last().unwrap_or_default();
     format!("{}:{}", line + 1, rest.chars().count() + 1)
 }
@@ -168,13 +169,13 @@ impl BadText {
 }
 
 /// The values of a template's variables.
-struct Words<'a> {
+struct Variables<'a> {
     name: &'a str,
     prefix: &'a str,
     groups: Vec<&'a str>,
 }
 
-impl<'a> Words<'a> {
+impl<'a> Variables<'a> {
     fn new(template: &Template, prefix: &'a str, name: &'a str) -> Result<Self, BadTemplate> {
         let mut groups = Vec::new();
         if !template.regexp.is_empty() {
@@ -191,7 +192,7 @@ impl<'a> Words<'a> {
         Ok(Self { name, prefix, groups })
     }
 
-    fn word(&self, expression: &str) -> Result<&str, BadText> {
+    fn evaluate(&self, expression: &str) -> Result<&str, BadText> {
         match expression {
             "name.full" => Ok(self.name),
             "name.prefix" => Ok(self.prefix),
