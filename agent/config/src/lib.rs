@@ -26,6 +26,7 @@ mod hcl;
 pub mod malformed;
 mod monitor;
 mod options;
+mod os;
 mod place;
 mod raw;
 mod resolve;

@@ -2,11 +2,9 @@
 
 use super::address::HttpAddr;
 use super::error::ConfigError;
+use super::os;
 use super::settings::Settings;
-use nix::unistd::{Gid, Group, Uid, User, chown};
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 /// `None` leaves the system's default.
@@ -42,22 +40,13 @@ impl UnixSockets {
     /// # Errors
     /// When the user or group is unknown, or the system refuses.
     pub fn apply(&self, path: &Path) -> io::Result<()> {
-        let unknown = |name: &str| {
-            io::Error::new(io::ErrorKind::NotFound, format!("unix_sockets: there is no user or group {name:?}"))
-        };
-        let user = self.user.as_deref().map(|name| match name.parse() {
-            Ok(id) => Ok(Uid::from_raw(id)),
-            Err(_) => User::from_name(name)?.map(|user| user.uid).ok_or_else(|| unknown(name)),
-        });
-        let group = self.group.as_deref().map(|name| match name.parse() {
-            Ok(id) => Ok(Gid::from_raw(id)),
-            Err(_) => Group::from_name(name)?.map(|group| group.gid).ok_or_else(|| unknown(name)),
-        });
+        let user = self.user.as_deref().map(|name| resolve_id(name, os::user_id)).transpose()?;
+        let group = self.group.as_deref().map(|name| resolve_id(name, os::group_id)).transpose()?;
         if user.is_some() || group.is_some() {
-            chown(path, user.transpose()?, group.transpose()?).map_err(|error| self.explain(error.into()))?;
+            os::set_owner(path, user, group).map_err(|error| self.explain(error))?;
         }
         match self.mode {
-            Some(mode) => std::fs::set_permissions(path, Permissions::from_mode(mode)),
+            Some(mode) => os::set_mode(path, mode),
             None => Ok(()),
         }
     }
@@ -74,9 +63,20 @@ impl UnixSockets {
     }
 }
 
-#[cfg(test)]
+/// The id of a user or group, which is given as a number or as a name for `look_up`.
+fn resolve_id(name: &str, look_up: fn(&str) -> io::Result<Option<u32>>) -> io::Result<u32> {
+    if let Ok(id) = name.parse() {
+        return Ok(id);
+    }
+    look_up(name)?.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::NotFound, format!("unix_sockets: there is no user or group {name:?}"))
+    })
+}
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
+    use nix::unistd::Uid;
+    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn a_file_gets_the_mode_and_an_unknown_name_is_told() {

@@ -1,0 +1,26 @@
+//! The crate's only use of Unix interfaces: users, groups, and the owner and mode of a file.
+
+use nix::unistd::{Group, User};
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::Path;
+
+/// The id of the user with this name; `None` if there is none.
+pub(crate) fn user_id(name: &str) -> io::Result<Option<u32>> {
+    Ok(User::from_name(name)?.map(|user| user.uid.as_raw()))
+}
+
+/// The id of the group with this name; `None` if there is none.
+pub(crate) fn group_id(name: &str) -> io::Result<Option<u32>> {
+    Ok(Group::from_name(name)?.map(|group| group.gid.as_raw()))
+}
+
+/// `None` leaves the user or the group unchanged.
+pub(crate) fn set_owner(path: &Path, user: Option<u32>, group: Option<u32>) -> io::Result<()> {
+    chown(path, user, group)
+}
+
+pub(crate) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    std::fs::set_permissions(path, Permissions::from_mode(mode))
+}
