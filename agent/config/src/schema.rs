@@ -381,7 +381,7 @@ const TABLE: &[Row] = rows! {
     "session_ttl_exact" Boolean Works("false") "Sessions expire after their TTL, not after up to twice as long.";
     "session_ttl_min" Duration Works("10s") "Minimum session TTL.";
     "skip_leave_on_interrupt" Boolean Works("false") "Stops on SIGINT without leaving the cluster. Servers: `true`.";
-    "snapshot_agent" Anything Moot("") "Read by [`lictor snapshot agent`](operations.md#scheduled-backups) only.";
+    "snapshot_agent" Anything Moot("") "Read by [`lictor snapshot agent`](backup.md#scheduled-backups) only.";
     "start_join" Texts Works("") "As `retry_join`.";
     "start_join_wan" Texts Works("") "As `retry_join_wan`.";
     "sync_coordinate_interval_min" Duration Moot("15s") "Minimum interval between a node's coordinate updates.";
