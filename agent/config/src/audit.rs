@@ -1,4 +1,4 @@
-//! `audit`: where a line goes for each request.
+//! `audit`: the files in which each request is logged.
 
 use super::error::ConfigError;
 use super::file::labelled;
@@ -16,7 +16,7 @@ pub struct AuditFile {
     pub rotation: Rotation,
 }
 
-/// The files; none unless the audit log is on.
+/// The configured files; empty if the audit log is disabled.
 pub(super) fn read(settings: &Settings<'_>) -> Result<Vec<AuditFile>, ConfigError> {
     if !settings.on("audit.enabled") {
         return Ok(Vec::new());

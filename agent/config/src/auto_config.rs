@@ -1,4 +1,4 @@
-//! `auto_config`: a client agent gets its settings from the servers, by a token (JWT) that proves who it is.
+//! `auto_config`: a client agent presents a JWT to the servers, and gets its settings from them.
 
 use super::error::ConfigError;
 use super::settings::Settings;
@@ -6,16 +6,16 @@ use lictor_catalog::model::Secret;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// Both sides of it.
+/// The settings for the server's side and for the client's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutoConfig {
-    /// Which tokens a server takes.
+    /// Which tokens a server accepts.
     pub authorization: Option<Authorization>,
     /// How a client agent introduces itself.
     pub introduction: Option<Introduction>,
 }
 
-/// Whose tokens count, and what must be true of them.
+/// The trusted issuers of tokens, and the conditions on their claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorization {
     /// As the `Config` of an auth method of the type `jwt`.
@@ -24,7 +24,7 @@ pub struct Authorization {
     pub assertions: Vec<String>,
 }
 
-/// A client agent's own token, and whom it shows it to.
+/// A client agent's token, and the servers that it presents it to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
     pub token: Secret,

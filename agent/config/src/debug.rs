@@ -12,7 +12,6 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// Shown in place of secrets, set or not.
 const HIDDEN: &str = "hidden";
@@ -30,7 +29,7 @@ struct Debug {
 
 pub(crate) type Definitions = Vec<Box<RawValue>>;
 
-/// Definitions as they are written, without their secrets. Each is a text at once: there may be thousands.
+/// Definitions as written, without their secrets. Each is serialized at once to save memory, as there may be thousands.
 pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitions {
     let shown = |text| {
         let (mut definition, _) = opened(text);
@@ -43,9 +42,11 @@ pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitio
 pub(crate) fn render(
     resolved: &Resolved,
     raw: &Raw,
-    [services, checks]: [Definitions; 2],
+    services: Definitions,
+    checks: Definitions,
     recursors: Vec<String>,
-    (grpc, wan): (&GrpcConfig, &WanConfig),
+    grpc: &GrpcConfig,
+    wan: &WanConfig,
 ) -> String {
     let mut all = Map::from_iter([("DNSRecursors".to_owned(), recursors.into())]);
     for part in
@@ -57,7 +58,7 @@ pub(crate) fn render(
     }
     for (name, path) in AS_WRITTEN {
         let value = match redacted(path, raw.value(path)) {
-            Value::String(text) => parse_duration(&text).map_or(text, span).into(),
+            Value::String(text) => parse_duration(&text).map_or(text, format_duration).into(),
             value => value,
         };
         insert(&mut all, name, value);
@@ -65,22 +66,19 @@ pub(crate) fn render(
     if let Some(locality) = &resolved.locality {
         insert(&mut all, "Locality", json!({"Region": locality.region, "Zone": locality.zone}));
     }
-    insert(
-        &mut all,
-        "RequestLimitsMode",
-        match raw.value("limits.request_limits.mode").as_str() {
-            Some("permissive") => 1.into(),
-            Some("enforcing") => 2.into(),
-            _ => 0.into(),
-        },
-    );
+    let limits_mode = match raw.value("limits.request_limits.mode").as_str() {
+        Some("permissive") => 1,
+        Some("enforcing") => 2,
+        _ => 0,
+    };
+    insert(&mut all, "RequestLimitsMode", limits_mode.into());
     let verify = raw.get("http_config.verify_browser_host").and_then(|leaf| leaf.value.as_bool());
     insert(&mut all, "HTTPVerifyBrowserHost", verify.unwrap_or(resolved.dev).into());
     let segment = raw.value("raft_logstore.wal.segment_size_mb").as_u64().unwrap_or_default();
     insert(&mut all, "RaftLogStoreConfig.WAL.SegmentSize", segment.saturating_mul(1 << 20).into());
     let retention =
         raw.get("telemetry.prometheus_retention_time").and_then(|leaf| parse_duration(leaf.value.as_str()?).ok());
-    insert(&mut all, "Telemetry.PrometheusOpts.Expiration", span(retention.unwrap_or_default()).into());
+    insert(&mut all, "Telemetry.PrometheusOpts.Expiration", format_duration(retention.unwrap_or_default()).into());
     serde_json::to_string(&Debug { all, services, checks }).expect("values with text for keys, in memory")
 }
 
@@ -186,10 +184,6 @@ pub(crate) const AS_WRITTEN: &[(&str, &str)] = &[
     ("UseStreamingBackend", "use_streaming_backend"),
 ];
 
-fn span(duration: Duration) -> String {
-    format_duration(duration)
-}
-
 fn identity(r: &Resolved) -> Value {
     json!({
         "Datacenter": r.datacenter, "PrimaryDatacenter": r.primary_datacenter, "NodeName": r.node_name,
@@ -262,18 +256,18 @@ fn behaviour(r: &Resolved) -> Value {
     }
     json!({
         "RetryJoinLAN": entries(&r.join.retry_join), "StartJoinAddrsLAN": entries(&r.join.start_join),
-        "RetryJoinIntervalLAN": span(r.join.retry_interval), "RetryJoinMaxAttemptsLAN": r.join.retry_max,
+        "RetryJoinIntervalLAN": format_duration(r.join.retry_interval), "RetryJoinMaxAttemptsLAN": r.join.retry_max,
         "RejoinAfterLeave": r.leave.rejoin_after_leave.unwrap_or_default(), "LeaveOnTerm": r.leave.leave_on_terminate,
-        "SkipLeaveOnInt": r.leave.skip_leave_on_interrupt, "LeaveDrainTime": span(r.leave.leave_drain_time),
-        "ReconnectTimeoutLAN": span(r.reconnect_timeout), "RPCHoldTimeout": span(r.rpc_hold_timeout),
+        "SkipLeaveOnInt": r.leave.skip_leave_on_interrupt, "LeaveDrainTime": format_duration(r.leave.leave_drain_time),
+        "ReconnectTimeoutLAN": format_duration(r.reconnect_timeout), "RPCHoldTimeout": format_duration(r.rpc_hold_timeout),
         "EnableLocalScriptChecks": r.check_config.enable_local_script_checks,
         "EnableRemoteScriptChecks": r.check_config.enable_script_checks,
-        "CheckUpdateInterval": span(r.check_config.check_update_interval),
+        "CheckUpdateInterval": format_duration(r.check_config.check_update_interval),
         "CheckOutputMaxSize": r.check_config.check_output_max_size,
-        "DiscardCheckOutput": r.check_config.discard_check_output, "SessionTTLMin": span(r.http_config.session_ttl_min),
+        "DiscardCheckOutput": r.check_config.discard_check_output, "SessionTTLMin": format_duration(r.http_config.session_ttl_min),
         "SessionTTLExact": r.http_config.session_ttl_exact,
-        "DefaultQueryTime": span(r.http_config.default_query_time), "MaxQueryTime": span(r.http_config.max_query_time),
-        "RaftSnapshotThreshold": r.raft.snapshot_threshold, "RaftSnapshotInterval": span(r.raft.snapshot_interval),
+        "DefaultQueryTime": format_duration(r.http_config.default_query_time), "MaxQueryTime": format_duration(r.http_config.max_query_time),
+        "RaftSnapshotThreshold": r.raft.snapshot_threshold, "RaftSnapshotInterval": format_duration(r.raft.snapshot_interval),
         "RaftTrailingLogs": r.raft.trailing_logs, "KVMaxValueSize": r.limits.kv_max_value_size,
         "TxnMaxReqLen": r.limits.txn_max_req_len, "HTTPMaxConnsPerClient": r.limits.http_max_conns_per_client,
         "HTTPResponseHeaders": r.http_config.response_headers.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
@@ -284,9 +278,9 @@ fn behaviour(r: &Resolved) -> Value {
                       "FilterDefault": r.telemetry.filter_default, "PrometheusEnabled": r.telemetry.prometheus},
         "ConnectEnabled": r.connect,
         "AutopilotCleanupDeadServers": r.autopilot.cleanup_dead_servers,
-        "AutopilotLastContactThreshold": span(r.autopilot.last_contact_threshold),
+        "AutopilotLastContactThreshold": format_duration(r.autopilot.last_contact_threshold),
         "AutopilotMaxTrailingLogs": r.autopilot.max_trailing_logs, "AutopilotMinQuorum": r.autopilot.min_quorum,
-        "AutopilotServerStabilizationTime": span(r.autopilot.server_stabilization_time),
+        "AutopilotServerStabilizationTime": format_duration(r.autopilot.server_stabilization_time),
         "AutopilotRedundancyZoneTag": r.autopilot.redundancy_zone_tag,
         "AutopilotDisableUpgradeMigration": r.autopilot.disable_upgrade_migration,
         "AutopilotUpgradeVersionTag": r.autopilot.upgrade_version_tag,
@@ -296,13 +290,13 @@ fn behaviour(r: &Resolved) -> Value {
 fn dns(r: &Resolved) -> Value {
     let dns = &r.dns_config;
     let ttls: Map<String, Value> =
-        dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), span(*ttl).into())).collect();
+        dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), format_duration(*ttl).into())).collect();
     json!({
         "DNSAllowStale": dns.allow_stale,
-        "DNSMaxStale": span(dns.max_stale), "DNSARecordLimit": dns.a_record_limit,
+        "DNSMaxStale": format_duration(dns.max_stale), "DNSARecordLimit": dns.a_record_limit,
         "DNSUDPAnswerLimit": dns.udp_answer_limit, "DNSEnableTruncate": dns.enable_truncate,
         "DNSOnlyPassing": dns.only_passing, "DNSDisableCompression": dns.disable_compression,
-        "DNSNodeMetaTXT": dns.enable_additional_node_meta_txt, "DNSNodeTTL": span(dns.node_ttl), "DNSServiceTTL": ttls,
+        "DNSNodeMetaTXT": dns.enable_additional_node_meta_txt, "DNSNodeTTL": format_duration(dns.node_ttl), "DNSServiceTTL": ttls,
         "DNSSOA": {"Refresh": dns.soa.refresh, "Retry": dns.soa.retry, "Expire": dns.soa.expire,
                    "Minttl": dns.soa.min_ttl},
     })

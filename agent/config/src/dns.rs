@@ -34,7 +34,7 @@ pub struct DnsConfig {
     /// By service name, by a prefix followed by `*`, or by `*` for all.
     pub service_ttl: BTreeMap<String, Duration>,
     pub soa: Soa,
-    /// Name servers for names outside the domain, how long each of them may take, and whether they are asked in any order.
+    /// Name servers for names outside the domain.
     pub recursors: Vec<SocketAddr>,
     pub recursor_timeout: Duration,
     pub recursors_shuffled: bool,
@@ -42,9 +42,9 @@ pub struct DnsConfig {
     pub near: Near,
     /// Whether TTLs of services grow with the time since their last change.
     pub adaptive_ttl: bool,
-    /// What is answered about services without a healthy instance, by service as `service_ttl`.
+    /// The answer for a service without a healthy instance. Keyed as `service_ttl`.
     pub unhealthy: BTreeMap<String, Unhealthy>,
-    /// Answers over UDP a second to each network of clients; 0 for no limit.
+    /// Maximum UDP responses per second for each client network; 0 for no limit.
     pub client_rate: u32,
 }
 
@@ -57,7 +57,7 @@ pub struct Soa {
     pub min_ttl: u32,
 }
 
-/// All but the recursors, which depend on the machine.
+/// Reads all settings except the recursors, which depend on the machine.
 pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
     let service_ttl = by_service(settings, "dns_config.service_ttl", |text| {
         parse_duration(text).map_err(|bad| format!("{bad}; {NOTATION}"))
@@ -105,7 +105,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
     })
 }
 
-/// What is set for each service.
+/// Parses a map whose keys are service names.
 fn by_service<T>(
     settings: &Settings<'_>,
     path: &'static str,
@@ -172,7 +172,8 @@ fn is_own(address: SocketAddr, own: &[SocketAddr]) -> bool {
     own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own)))
 }
 
-/// All but the recursors that are given by host name, and the entries of `recursors`. `own`: where this agent answers.
+/// The settings, with the recursors that are given as addresses, and all entries of `recursors`, whose host names are
+/// resolved later. `own` are this agent's DNS addresses.
 pub(super) fn resolve(
     settings: &Settings<'_>,
     host: &Host,

@@ -4,8 +4,7 @@ use crate::Resolved;
 use lictor_catalog::model::NodeName;
 use uuid::Uuid;
 
-/// The agent's identity, and its configuration as it was at the start. What a reload changes is passed on by itself:
-/// `runtime/src/reload.rs`.
+/// The agent's identity, and its configuration as it was at the start. Reloaded settings are passed separately.
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub node_id: Uuid,

@@ -131,7 +131,9 @@ fn strict_json(text: &str, warnings: &mut Vec<String>) -> String {
             '{' | '[' if !in_string => depth += 1,
             '}' | ']' if !in_string && depth > 1 => depth -= 1,
             '}' | ']' if !in_string => {
-                warnings.extend((!rest.trim().is_empty()).then(|| "there is text after the last brace".to_owned()));
+                if !rest.trim().is_empty() {
+                    warnings.push("there is text after the last brace".to_owned());
+                }
                 break;
             }
             _ => {}
@@ -193,7 +195,7 @@ pub fn list(
     for file in files {
         match format(&file) {
             Some(format) => found.push((file, format)),
-            // Certificates beside the configuration are no mistake.
+            // Certificates are often kept here, so they get no warning.
             None if file.extension().is_some_and(|extension| extension == "pem") => {}
             None => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
@@ -228,15 +230,16 @@ pub fn read(path: &Path, format: Format, warnings: &mut Vec<String>) -> Result<N
 
 /// The text of a file that was read before, if it is still there.
 pub(super) fn text(path: &Path) -> Option<String> {
-    // A pipe has no second reading.
+    // A pipe cannot be read twice.
     path.metadata().ok().filter(std::fs::Metadata::is_file)?;
     let mut bytes = Vec::new();
     File::open(path).and_then(|file| file.take(SIZE_MAX).read_to_end(&mut bytes)).ok()?;
     decode(&bytes).ok()
 }
 
-/// Reads every file, in order: its name, and its settings or all its errors. A path that cannot be listed stands for
-/// itself. A file that is named twice, as by an image's entry point and its command, applies once, at its last position.
+/// Reads every file in order, and returns its name with its settings or its errors. A path that cannot be listed is
+/// returned with that error. A file that is named twice, for example by an image's entry point and its command, applies
+/// once, at its last position.
 pub(crate) fn read_each(
     paths: &[PathBuf],
     forced: Option<Format>,

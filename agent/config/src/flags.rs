@@ -27,7 +27,7 @@ pub struct AgentArgs {
 }
 
 impl AgentArgs {
-    /// Sets a key to a text, whatever files say. `source`: where it comes from.
+    /// Sets a key, overriding the files. `source` names its origin in errors.
     #[must_use]
     pub fn set(mut self, path: &str, text: String, source: &str) -> Self {
         self.settings.set(path, text.into(), source);
@@ -35,7 +35,7 @@ impl AgentArgs {
     }
 }
 
-/// Flags, each with its key, which says what it is for.
+/// Each flag with the key that it sets, whose description is its help text.
 const FLAGS: &[(&str, &str)] = &[
     ("advertise", "advertise_addr"),
     ("advertise-wan", "advertise_addr_wan"),

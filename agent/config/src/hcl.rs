@@ -40,6 +40,7 @@ pub(crate) fn keys(text: &str) -> Vec<Key> {
     let repeated = &mut Repeated::new();
     let outline = Some(Outline::default());
     let mut reader = Reader { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
+    // A syntax error only ends the outline.
     let _ =
         if is_json { reader.skip().and_then(|()| reader.value(0)).map(drop) } else { reader.body(false, 0).map(drop) };
     reader.outline.unwrap_or_default().keys
@@ -210,9 +211,13 @@ impl<'a> Reader<'a, '_> {
     fn item(&mut self, depth: u32) -> Result<(String, Value), Fault> {
         let at = self.at;
         let key = self.key()?;
-        self.outline.iter_mut().for_each(|outline| outline.open(&key, at));
+        if let Some(outline) = &mut self.outline {
+            outline.open(&key, at);
+        }
         let value = self.after_key(&key, at, depth)?;
-        self.outline.iter_mut().for_each(|outline| outline.close(&value));
+        if let Some(outline) = &mut self.outline {
+            outline.close(&value);
+        }
         Ok((key, value))
     }
 
@@ -248,7 +253,9 @@ impl<'a> Reader<'a, '_> {
         self.at += 1;
         let first_key = self.outline.as_ref().map_or(0, |outline| outline.keys.len());
         let content = self.body(true, depth + 1)?;
-        self.outline.iter_mut().for_each(|outline| outline.add_block(at, first_key));
+        if let Some(outline) = &mut self.outline {
+            outline.add_block(at, first_key);
+        }
         Ok(Value::Object(content))
     }
 

@@ -1,4 +1,4 @@
-//! The block `monitor`: whether this agent checks for others, and where it may connect to.
+//! The `monitor` block: whether this agent runs checks for other nodes, and which addresses it may connect to.
 
 use super::ConfigError;
 use super::settings::Settings;
@@ -47,7 +47,7 @@ impl MonitorConfig {
         &self.token
     }
 
-    /// The further results that a vote needs to turn passing, and to turn critical.
+    /// How many more results in a row a vote needs to turn passing, and to turn critical.
     pub const fn thresholds(&self) -> (u32, u32) {
         self.thresholds
     }
@@ -68,7 +68,7 @@ impl MonitorConfig {
     }
 }
 
-/// Whether only an entry for such addresses allows it.
+/// Whether the address is loopback, link-local or a metadata service. A wider network in `allow` does not cover these.
 fn is_local(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),

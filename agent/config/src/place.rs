@@ -1,4 +1,5 @@
-//! Where in a file an error is. Values are read without their places, so the file is parsed again after an error.
+//! Finds the line and column of an error. Values are parsed without positions, so the file is parsed again after an
+//! error.
 
 use super::error::ConfigError;
 use super::file;
@@ -25,7 +26,7 @@ impl ConfigError {
     }
 }
 
-/// The text and keys of each file that was searched, and how often each path was asked for.
+/// The text and keys of each file that was searched, and the number of errors so far for each path.
 #[derive(Default)]
 struct Places {
     files: BTreeMap<String, (String, Vec<Key>)>,
@@ -65,8 +66,8 @@ impl Places {
         keys
     }
 
-    /// A key, which may occur several times, of which an error says something about its value. Equal errors are about one
-    /// occurrence after the other.
+    /// The offset of a key. If it occurs several times, occurrences whose value is quoted in `message` are preferred,
+    /// and successive errors get successive occurrences.
     fn of_key(&mut self, file: &str, path: &str, said: &str) -> Option<usize> {
         let path = path.to_lowercase();
         let asked = self.asked.entry((file.to_owned(), path.clone())).or_default();

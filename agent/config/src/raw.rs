@@ -38,7 +38,7 @@ pub struct Raw {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Settings as a text, which takes a fraction of their memory.
+/// Settings serialized as JSON, which takes a fraction of their memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Packed(Box<str>);
 
@@ -97,7 +97,11 @@ impl Raw {
                     self.add(path.to_owned(), Leaf { value, source: Arc::clone(source) });
                 }
                 Found::Block if !value.is_null() => match parts(value) {
-                    Ok(parts) => parts.into_iter().for_each(|part| self.read_block(source, &path, part, faults)),
+                    Ok(parts) => {
+                        for part in parts {
+                            self.read_block(source, &path, part, faults);
+                        }
+                    }
                     Err(other) => faults.add(wrong(source, &written, "a block", other)),
                 },
                 Found::Unknown => faults.add(ConfigError::UnknownKey {
@@ -150,7 +154,7 @@ impl Raw {
         self.leaves.iter().map(|(path, leaf)| (path.as_str(), leaf))
     }
 
-    /// What tells later whether settings have changed.
+    /// Hashes of the values, for detecting changes at a reload.
     pub(crate) fn prints(&self) -> Prints {
         let print = |value: &Value| {
             let mut hasher = DefaultHasher::new();
@@ -272,7 +276,9 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
             let mut faults = Faults::default();
             let mut found = Vec::new();
             for part in parts_of("a definition")? {
-                definition::misspelt(what, source, path, part).into_iter().for_each(|error| faults.add(error));
+                for error in definition::misspelt(what, source, path, part) {
+                    faults.add(error);
+                }
                 let mut definition = definition::as_sent(what, part);
                 definition.insert(ORIGIN.to_owned(), Value::String(source.to_string()));
                 // As a text it takes a fraction of the memory, and there may be thousands.

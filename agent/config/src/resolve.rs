@@ -85,7 +85,7 @@ impl Settings<'_> {
         })
     }
 
-    /// Where the agent is.
+    /// The agent's region and zone, if either is set.
     pub(super) fn locality(&self) -> Option<Locality> {
         let text = |path| self.text(path).unwrap_or_default().to_owned();
         let locality = Locality { region: text("locality.region"), zone: text("locality.zone") };
@@ -135,7 +135,7 @@ impl Settings<'_> {
         facility.map_or_else(|| self.refuse("syslog_facility", problem), |facility| Ok(Some(facility)))
     }
 
-    /// Calls per second; negative numbers mean no limit.
+    /// Requests per second; a negative number means no limit.
     fn rate(&self, path: &str, burst: Option<u32>) -> Rate {
         let per_second = self.0.get(path).and_then(|leaf| leaf.value.as_f64()).filter(|rate| *rate >= 0.0);
         let per_second = per_second.unwrap_or(f64::INFINITY);
@@ -194,10 +194,12 @@ impl Settings<'_> {
             ui::read(self).err(),
             auto_config::read(self, server).err(),
         ];
-        found.into_iter().flatten().for_each(|error| faults.add(error));
+        for error in found.into_iter().flatten() {
+            faults.add(error);
+        }
     }
 
-    /// The agent's datacenter, and the one that access control comes from.
+    /// The agent's datacenter and the primary one.
     fn datacenters(&self) -> Result<(String, String), ConfigError> {
         let own = rules::datacenter(self, "datacenter")?.unwrap_or_else(|| DATACENTER.to_owned());
         let primary = match rules::datacenter(self, "primary_datacenter")? {
@@ -209,7 +211,7 @@ impl Settings<'_> {
     }
 
     fn tls(&self, server: bool, warnings: &mut Vec<String>) -> Result<TlsConfig, ConfigError> {
-        // Mistakes in these two are told where they are read.
+        // Errors in these two are reported where they are read.
         let datacenter = self.datacenters().map_or_else(|_| DATACENTER.to_owned(), |(own, _)| own);
         let domain = rules::domain(self, "domain").ok().flatten().unwrap_or_else(|| dns::DOMAIN.to_owned());
         tls::read(self, server, format!("server.{datacenter}.{domain}").trim_end_matches('.').to_owned(), warnings)
@@ -251,7 +253,7 @@ impl Settings<'_> {
         if given.is_zero() { HOUR * 72 } else { given }
     }
 
-    /// The first of these keys that has a value: each has had other names.
+    /// The first of these keys that is set. The later ones are older names of the first.
     pub(crate) fn secret(&self, paths: &[&str]) -> Secret {
         let text = paths.iter().find_map(|path| self.text(path)).unwrap_or_default();
         Secret::from(text.to_owned())
@@ -429,7 +431,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let mut faults = Faults::default();
     let services = settings.runnable(Defined::Service, &mut faults, &mut warnings);
     let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
-    let shown = [&services, &checks].map(|all| debug::definitions(all.iter().map(|one| one.text)));
+    let debug_services = debug::definitions(services.iter().map(|service| service.text));
+    let debug_checks = debug::definitions(checks.iter().map(|check| check.text));
     settings.check_all(server, dev, &mut faults);
     faults.or(())?;
     let (datacenter, primary_datacenter) = settings.datacenters()?;
@@ -493,7 +496,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         debug: Arc::from(""),
         warnings: Vec::new(),
     };
-    finish(resolved, &settings, host, (shown, recursors), warnings)
+    finish(resolved, &settings, host, debug_services, debug_checks, recursors, warnings)
 }
 
 /// Checks the settings together, and adds the warnings and the rendering.
@@ -501,7 +504,9 @@ fn finish(
     mut resolved: Resolved,
     settings: &Settings<'_>,
     host: &Host,
-    (shown, recursors): ([debug::Definitions; 2], Vec<String>),
+    debug_services: debug::Definitions,
+    debug_checks: debug::Definitions,
+    recursors: Vec<String>,
     mut warnings: Vec<String>,
 ) -> Result<Resolved, ConfigError> {
     let raw = settings.0;
@@ -516,7 +521,8 @@ fn finish(
     for (tag, address) in &wan.tagged_addresses {
         resolved.tagged_addresses.entry((*tag).to_owned()).or_insert_with(|| address.to_string());
     }
-    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, (&grpc, &wan)).into(), warnings, ..resolved })
+    let debug = debug::render(&resolved, raw, debug_services, debug_checks, recursors, &grpc, &wan);
+    Ok(Resolved { debug: debug.into(), warnings, ..resolved })
 }
 
 /// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.

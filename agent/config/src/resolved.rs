@@ -36,7 +36,7 @@ pub struct Resolved {
     pub data_dir: Option<PathBuf>,
     /// Files and directories that were read, in order.
     pub config_paths: Vec<PathBuf>,
-    /// Whether changed files are read again without being asked.
+    /// Whether changed files are reloaded automatically.
     pub auto_reload_config: bool,
     pub dev: bool,
     pub server: bool,
@@ -60,7 +60,7 @@ pub struct Resolved {
     pub node_meta: BTreeMap<String, String>,
     /// Added to those that follow from `advertise`, or replacing them.
     pub tagged_addresses: BTreeMap<String, String>,
-    /// The key of gossip, unless it was changed while the agent ran.
+    /// The gossip key, unless the keyring was changed at run time.
     pub encrypt: Option<Key>,
     pub disable_keyring_file: bool,
     pub disable_coordinates: bool,
@@ -74,7 +74,7 @@ pub struct Resolved {
 
     pub limits: Limits,
     pub dns_config: DnsConfig,
-    /// Where the agent is, in the words of its cloud.
+    /// The agent's region and zone.
     pub locality: Option<Locality>,
     pub telemetry: Telemetry,
     pub unix_sockets: UnixSockets,
@@ -112,7 +112,7 @@ impl Resolved {
         self.tls.auto_encrypt.give || self.auto_config.authorization.is_some()
     }
 
-    /// As an agent keeps it that has read the definitions, which can take most of the memory.
+    /// Drops the definitions, which can take most of the memory, once the agent has registered them.
     #[must_use]
     pub fn without_definitions(self) -> Self {
         Self { services: Vec::new(), checks: Vec::new(), ..self }
@@ -142,19 +142,19 @@ pub struct Addresses {
 #[derive(Clone, Debug, Default)]
 pub struct AclConfig {
     pub enabled: bool,
-    /// Whether that is allowed which no rule is about.
+    /// Whether the default policy is `allow`.
     pub open: bool,
-    /// What counts on a client agent while no server can be asked.
+    /// How a client agent resolves tokens while no server is reachable.
     pub down: DownPolicy,
-    /// How long a client agent relies on what a server told it of a token.
+    /// How long a client agent caches a resolved token.
     pub ttl: Duration,
     /// As `ttl`, for tokens with roles.
     pub role_ttl: Duration,
-    /// Whether reading all keys with a prefix takes the level `list`.
+    /// Whether listing the keys under a prefix needs the `list` permission.
     pub list_keys: bool,
     /// Whether tokens that are set over the API outlive the process.
     pub persist: bool,
-    /// The secret of a token that may do everything, which the first leader makes.
+    /// The secret of the management token that the first leader creates.
     pub initial_management: Secret,
     /// Whether the first leader also makes the tokens that agents use for their nodes and for DNS.
     pub create_tokens: bool,
@@ -169,10 +169,10 @@ impl AclConfig {
     }
 }
 
-/// What a client agent does about tokens while no server can be asked.
+/// How a client agent resolves tokens while no server is reachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DownPolicy {
-    /// It goes on with what it was told.
+    /// It keeps using its cache.
     #[default]
     ExtendCache,
     Deny,
@@ -184,9 +184,9 @@ pub enum DownPolicy {
 pub struct AgentTokens {
     /// For its own node.
     pub agent: Secret,
-    /// For clients without one.
+    /// For requests without a token.
     pub default: Secret,
-    /// For its own API while no server can be asked.
+    /// For its own API while no server is reachable.
     pub recovery: Secret,
     pub replication: Secret,
     /// For services and checks in configuration files.
@@ -195,7 +195,7 @@ pub struct AgentTokens {
 }
 
 impl AgentTokens {
-    /// The one that counts for the agent's own node.
+    /// The token that applies to the agent's own node.
     pub fn for_agent(&self) -> &Secret {
         if self.agent.reveal().is_empty() { &self.default } else { &self.agent }
     }
@@ -223,7 +223,7 @@ impl AgentToken {
         (Self::Replication, "replication"),
     ];
 
-    /// The token among all of them.
+    /// This token's field in `tokens`.
     pub const fn of(self, tokens: &mut AgentTokens) -> &mut Secret {
         match self {
             Self::Agent => &mut tokens.agent,
@@ -266,7 +266,7 @@ pub struct LeaveConfig {
 /// How checks run, and what of their output is kept.
 #[derive(Clone, Debug)]
 pub struct CheckConfig {
-    /// Whether checks over TLS show the agent's certificate and trust its authorities.
+    /// Whether TLS checks present the agent's certificate and trust its CAs.
     pub agent_tls: bool,
     pub enable_script_checks: bool,
     pub enable_local_script_checks: bool,
@@ -410,7 +410,7 @@ pub struct Limits {
     pub rates: RateLimits,
 }
 
-/// How many calls are allowed.
+/// A rate limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate {
     /// Infinite for no limit.
@@ -419,7 +419,7 @@ pub struct Rate {
     pub burst: u32,
 }
 
-/// What happens to calls beyond the rates of `limits.request_limits`.
+/// What happens to requests beyond the rates of `limits.request_limits`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enforcement {
     Disabled,
@@ -433,9 +433,9 @@ pub enum Enforcement {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RateLimits {
     pub enforcement: Enforcement,
-    /// Calls that a server serves.
+    /// Requests that a server serves.
     pub read: Rate,
     pub write: Rate,
-    /// Calls that another agent passes on to servers.
+    /// Requests that a client agent forwards to servers.
     pub rpc: Rate,
 }

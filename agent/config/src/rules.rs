@@ -1,4 +1,4 @@
-//! Rules for single settings and pairs of them. Errors that clients look for have Consul's words.
+//! Validation of single settings and of pairs. Errors that clients match on use Consul's wording.
 
 use super::address::{Host, HttpAddr};
 use super::dns::DnsConfig;
@@ -185,7 +185,7 @@ pub(crate) fn encrypt(settings: &Settings<'_>) -> Result<Option<Key>, ConfigErro
     }
 }
 
-/// Settings that have no effect without others.
+/// Warnings about settings that have no effect in this configuration.
 pub(crate) fn idle(settings: &Settings<'_>, resolved: &Resolved) -> Vec<String> {
     // One configuration may be shared by all machines, so a setting for the other role is no error.
     let (other_role, keys) = match resolved.server {
@@ -283,8 +283,9 @@ fn ports(resolved: &Resolved) -> Result<(), ConfigError> {
     }
     let more = [("ports.grpc", resolved.ports.grpc), ("ports.grpc_tls", resolved.ports.grpc_tls)];
     for (name, port) in more {
-        taken
-            .extend(port.into_iter().flat_map(|port| clients.iter().map(move |ip| (name, SocketAddr::new(*ip, port)))));
+        if let Some(port) = port {
+            taken.extend(clients.iter().map(|ip| (name, SocketAddr::new(*ip, port))));
+        }
     }
     let overlap = |a: SocketAddr, b: SocketAddr| {
         a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())

@@ -24,7 +24,7 @@ pub struct Sources {
     options: Options,
 }
 
-/// What a second reading found.
+/// The result of reading the configuration again.
 pub struct Reread {
     pub config: Resolved,
     /// Files that cannot be used, with the reason. What they held before stays in effect.
@@ -72,8 +72,8 @@ impl Sources {
     /// Repeats [`Self::load`], before the agent has started.
     #[doc(hidden)]
     pub fn load_again(&mut self, host: &Host) -> Result<Resolved, ConfigError> {
-        let config;
-        (*self, config) = Self::load(self.args.clone(), host)?;
+        let (sources, config) = Self::load(self.args.clone(), host)?;
+        *self = sources;
         Ok(config)
     }
 
@@ -95,7 +95,7 @@ impl Sources {
         &self.options
     }
 
-    /// Adds settings that servers have given, a text in JSON. Those of files count more.
+    /// Adds the settings that servers have sent, in JSON. Files take precedence.
     ///
     /// # Errors
     /// As [`super::load`].
@@ -105,10 +105,11 @@ impl Sources {
         Ok(resolved)
     }
 
-    /// Reads everything again. A file with an error counts with its last good content, a new one not at all.
+    /// Reads everything again. For a file with an error, its last good content is used; a new file with an error is
+    /// ignored.
     ///
     /// # Errors
-    /// When the rest makes no configuration either, or a directory cannot be read.
+    /// If the remaining files are not a valid configuration either, or a directory cannot be read.
     pub fn read_again(&self, host: &Host) -> Result<Reread, ConfigError> {
         let mut warnings = Vec::new();
         let mut files = Vec::new();
@@ -167,7 +168,7 @@ impl Sources {
         changed
     }
 
-    /// Takes this reading for the current one.
+    /// Makes this the current configuration, which later reloads are compared with.
     pub fn accept(&mut self, read: &mut Reread) {
         self.files = std::mem::take(&mut read.files);
         self.options.clone_from(&read.options);

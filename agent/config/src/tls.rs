@@ -1,4 +1,4 @@
-//! `tls` with its older names, and `auto_encrypt`: whose certificates count where, and which one the agent shows.
+//! `tls` with its older keys, and `auto_encrypt`: the trusted CAs and the agent's certificate for each kind of port.
 
 use super::error::ConfigError;
 use super::settings::Settings;
@@ -10,24 +10,24 @@ use std::path::PathBuf;
 pub struct TlsConfig {
     pub https: TlsFace,
     pub rpc: TlsFace,
-    /// Whether servers must prove who they are.
+    /// Whether the certificates of servers are verified.
     pub verify_outgoing: bool,
-    /// The name in the certificate of every server of this datacenter; `None` if any certificate of the authority will do.
+    /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
     pub server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
-    /// What is missing, so that no agent starts.
+    /// A missing setting that prevents the agent from starting.
     pub incomplete: Option<String>,
 }
 
-/// Certificates on one kind of port.
+/// The TLS settings of one kind of port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFace {
-    /// Authorities that others are verified by.
+    /// The CAs that peers are verified against.
     pub ca_file: Option<PathBuf>,
     pub ca_path: Option<PathBuf>,
     /// The agent's certificate and its key.
     pub own: Option<(PathBuf, PathBuf)>,
-    /// Whether clients must have a certificate of one of the authorities.
+    /// Whether clients must present a certificate from one of the CAs.
     pub verify_incoming: bool,
     /// Whether only TLS 1.3 is spoken.
     pub newest_only: bool,
@@ -44,9 +44,9 @@ impl TlsFace {
 /// Certificates that client agents get from servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Servers give them to every agent that the ACL policy allows (`allow_tls`).
+    /// Whether this server issues them to every agent that the ACL policy allows (`allow_tls`).
     pub give: bool,
-    /// This client agent asks for one.
+    /// Whether this client agent requests one.
     pub take: bool,
     /// What the certificate is valid for beside `localhost`.
     pub names: Vec<String>,
@@ -62,7 +62,7 @@ const CIPHERS: [&str; 6] = [
     "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
 ];
-/// Other names that configurations of Consul may have. They are passed over.
+/// Weak suites that Consul accepts. They are ignored with a warning.
 const WEAK_CIPHERS: [&str; 11] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
@@ -85,7 +85,7 @@ struct Stanza<'a> {
 }
 
 impl Stanza<'_> {
-    /// Where a setting stands: for these ports, for all, or under its old name.
+    /// The path at which a key is set: for these ports, in `tls.defaults`, or under an older name.
     fn path(&self, key: &str) -> String {
         let own = format!("tls.{}.{key}", self.name);
         let old = (key == "verify_incoming").then(|| self.old_verify.to_owned());
@@ -142,7 +142,8 @@ impl Stanza<'_> {
         })
     }
 
-    /// What these ports need and do not have. `certified`: whether the agent gets its certificate from servers.
+    /// Names a setting that these ports need and lack. `certified` is whether the agent gets its certificate from
+    /// servers.
     fn lacks(&self, face: &TlsFace, certified: bool) -> Option<String> {
         let problem = match face {
             TlsFace { verify_incoming: false, .. } => return None,
@@ -208,7 +209,7 @@ pub(super) fn read(
         rpc.lacks(&config.rpc, certified).or_else(|| https.lacks(&config.https, certified))
     };
     told.extend(config.incomplete.as_ref().map(|lacking| format!("no agent starts with it: {lacking}")));
-    // What is wrong for all ports is found for each.
+    // A mistake in `tls.defaults` is found once for each kind of port, but reported only once.
     for warning in told {
         if !warnings.contains(&warning) {
             warnings.push(warning);

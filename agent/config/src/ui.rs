@@ -1,27 +1,27 @@
-//! `ui_config`: the web page.
+//! `ui_config`: the web UI.
 
 use super::error::ConfigError;
 use super::settings::Settings;
 use std::path::PathBuf;
 
-/// Where the page is, unless it is moved.
+/// The default path.
 const PATH: &str = "/ui/";
 
-/// The web page, and what it shows beside the catalog.
+/// The settings of the web UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UiConfig {
     pub enabled: bool,
     /// Begins and ends with a slash.
     pub path: String,
-    /// Files in place of those of the program.
+    /// A directory that is served instead of the built-in files.
     pub dir: Option<PathBuf>,
-    /// Whether the agent notices which services are asked for from its node.
+    /// Whether the agent records which services are looked up from its node.
     pub dependencies: bool,
 }
 
 pub(super) fn read(settings: &Settings<'_>) -> Result<UiConfig, ConfigError> {
     let mut path = PATH.to_owned();
-    // The old name counts less.
+    // The newer key comes last, and so takes precedence.
     for key in ["ui_content_path", "ui_config.content_path"] {
         let Some(text) = settings.text(key) else { continue };
         let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/');

@@ -10,37 +10,51 @@ use serde_json::Value;
 
 const PREFIX: &str = "lictor-field:";
 
-/// The kind, the key of the enclosing object, the keys, and their maximum if they are numbers.
-type Fields = (Option<Kind>, &'static str, &'static [&'static str], Option<u32>);
+/// Added keys of one object.
+struct Fields {
+    /// `None` for entries of any kind.
+    kind: Option<Kind>,
+    /// The key of the enclosing object; empty at the top level.
+    object: &'static str,
+    keys: &'static [&'static str],
+    /// Set if the values are numbers.
+    max: Option<u32>,
+}
+impl Fields {
+    const fn new(kind: Option<Kind>, object: &'static str, keys: &'static [&'static str], max: Option<u32>) -> Self {
+        Self { kind, object, keys, max }
+    }
+}
 
 const FIELDS: &[Fields] = &[
-    (None, "PassiveHealthCheck", &["Consecutive5xx", "ConsecutiveGatewayFailure"], Some(u32::MAX)),
-    (None, "PassiveHealthCheck", &["EnforcingConsecutiveGatewayFailure"], Some(100)),
-    (Some(Kind::ServiceDefaults), "", &["MaxRequestHeadersKB"], Some(8192)),
+    Fields::new(None, "PassiveHealthCheck", &["Consecutive5xx", "ConsecutiveGatewayFailure"], Some(u32::MAX)),
+    Fields::new(None, "PassiveHealthCheck", &["EnforcingConsecutiveGatewayFailure"], Some(100)),
+    Fields::new(Some(Kind::ServiceDefaults), "", &["MaxRequestHeadersKB"], Some(8192)),
     // Only API gateways use the others.
-    (None, "Limits", &["PassiveHealthCheck"], None),
-    (Some(Kind::ApiGateway), "", &["TLS", "Defaults", "ExtAuthz"], None),
-    (Some(Kind::ApiGateway), "Listeners", &["MaxRequestHeadersKB"], Some(8192)),
-    (Some(Kind::ApiGateway), "TLS", &["SDS"], None),
-    (Some(Kind::HttpRoute), "Filters", &["ExtProc", "ExtAuthz"], None),
-    (Some(Kind::HttpRoute), "Services", &["TLS", "Limits"], None),
-    (Some(Kind::TcpRoute), "Services", &["TLS", "Limits"], None),
+    Fields::new(None, "Limits", &["PassiveHealthCheck"], None),
+    Fields::new(Some(Kind::ApiGateway), "", &["TLS", "Defaults", "ExtAuthz"], None),
+    Fields::new(Some(Kind::ApiGateway), "Listeners", &["MaxRequestHeadersKB"], Some(8192)),
+    Fields::new(Some(Kind::ApiGateway), "TLS", &["SDS"], None),
+    Fields::new(Some(Kind::HttpRoute), "Filters", &["ExtProc", "ExtAuthz"], None),
+    Fields::new(Some(Kind::HttpRoute), "Services", &["TLS", "Limits"], None),
+    Fields::new(Some(Kind::TcpRoute), "Services", &["TLS", "Limits"], None),
 ];
 
 /// The spelling and the maximum of a field of the object at this pointer.
 fn find(kind: Kind, parent: &str, key: &str) -> Option<(&'static str, Option<u32>)> {
     let object = parent.rsplit('/').find(|name| name.parse::<usize>().is_err())?;
-    let mut rows = FIELDS.iter().filter(|row| row.0.is_none_or(|own| own == kind) && row.1 == object);
-    rows.find_map(|(.., keys, max)| Some((*keys.iter().find(|known| same(known, key))?, *max)))
+    let mut rows = FIELDS.iter().filter(|row| row.kind.is_none_or(|own| own == kind) && row.object == object);
+    rows.find_map(|row| Some((*row.keys.iter().find(|known| same(known, key))?, row.max)))
 }
 
-/// The pointer of its object, and its key.
+/// Splits a key of `Meta` into the JSON pointer of the field's object, and the field's key.
 fn location(meta_key: &str) -> Option<(&str, &str)> {
     meta_key.strip_prefix(PREFIX)?.rsplit_once('/')
 }
 
 /// Stores a key if it is one of these fields, and returns whether it is.
-pub(super) fn store(kind: Kind, meta: &mut Meta, UnknownKey { path, key, value }: &UnknownKey<'_>) -> bool {
+pub(super) fn store(kind: Kind, meta: &mut Meta, unknown: &UnknownKey<'_>) -> bool {
+    let UnknownKey { path, key, value } = unknown;
     let names = path.strip_suffix(key).unwrap_or_default().split(['.', '[', ']']).filter(|name| !name.is_empty());
     let parent: String = names.flat_map(|name| ["/", name]).collect();
     let Some((key, max)) = find(kind, &parent, key) else { return false };
@@ -86,7 +100,7 @@ pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
 
 /// The numeric fields of the object at this pointer.
 pub fn numbers(meta: &Meta, parent: &str) -> Opaque {
-    let keys = FIELDS.iter().filter(|row| row.3.is_some()).flat_map(|row| row.2);
+    let keys = FIELDS.iter().filter(|row| row.max.is_some()).flat_map(|row| row.keys);
     keys.filter_map(|key| {
         Some(((*key).to_owned(), meta.get(&format!("{PREFIX}{parent}/{key}"))?.parse::<u32>().ok()?.into()))
     })

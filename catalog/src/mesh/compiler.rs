@@ -18,8 +18,8 @@ const DEPTH_MAX: usize = 32;
 /// Maximum number of splits of a node. Nested splitters multiply theirs.
 const SPLITS_MAX: usize = 1024;
 
-/// Limits the steps and the nested splits of a chain. It decides what an entry of the log does, so neither it nor what
-/// it counts may change. A [`Budget`] counts the rest too.
+/// Limits the steps and the nested splits of a chain. It decides whether a log entry is applied, so neither the limit
+/// nor what it counts may ever change. All other costs are limited by a [`Budget`].
 const WORK_MAX: usize = 8 << 20;
 
 /// The work of one step towards a target, apart from its name.
@@ -119,7 +119,7 @@ impl ConfigEntries {
     }
 }
 
-/// Leaves behind the splitters that were only folded into others.
+/// Takes the nodes that are reachable from `start`. This leaves out splitters that were flattened into others.
 fn take_reachable(nodes: &mut BTreeMap<String, ChainNode>, start: &str) -> BTreeMap<String, ChainNode> {
     let mut reachable = BTreeMap::new();
     let mut pending = vec![start.to_owned()];
@@ -138,7 +138,7 @@ struct Compiler<'a> {
     trust_domain: &'a str,
     /// Stands in for a missing `service-resolver`.
     plain_resolver: &'a ServiceResolver,
-    /// That of the first service; all others must have it too.
+    /// The protocol of the first service, which all others must share.
     protocol: Option<String>,
     /// The overrides that have changed something.
     effective: ChainOverrides,
@@ -217,7 +217,7 @@ impl<'a> Compiler<'a> {
             let (name, subset) = route.destination.as_ref().map_or(("", ""), |to| (&to.service, &to.service_subset));
             let next_node = self.destination(or(name, service), subset)?;
             if self.detail == Detail::Outline {
-                // Each would hold the name of its destination.
+                // An outline needs no routes, and each would hold a copy of its destination's name.
                 routes.clear();
             }
             routes.push(ChainRoute { definition: self.copy(Some(route))?, next_node });

@@ -111,7 +111,7 @@ impl Proxy {
         inherit(&mut self.expose.checks, [&service.expose.checks, &global.expose.checks]);
         inherit(&mut self.expose.paths, [&service.expose.paths, &global.expose.paths]);
         inherit(&mut self.access_logs, [&global.access_logs; 2]);
-        // Those of the registration stay, so that a proxy which cannot apply one denies traffic.
+        // The registration's own extensions are kept, so that a proxy which cannot apply one denies traffic.
         self.envoy_extensions.extend(global.envoy_extensions.iter().chain(&service.envoy_extensions).cloned());
         for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.is_service()) {
             upstream.merge(defaults, &registered_gateway);
@@ -120,7 +120,7 @@ impl Proxy {
     }
 }
 
-/// That of one of the service's upstream settings, with its [`additions`].
+/// The passive health check of one of the service's upstream settings, with its [`additions`].
 fn passive_health_check(service: &ServiceDefaults, config: &UpstreamConfig) -> Value {
     let mut check = json!(config.passive_health_check);
     if let Some(fields) = check.as_object_mut() {
