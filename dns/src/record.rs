@@ -53,19 +53,15 @@ pub(crate) fn address_record(owner: Name, ttl: u32, address: IpAddr) -> Record {
 
 /// The address for a question of this kind, for a node or service that may have one of each family beside its own.
 /// Where either is possible, the IPv6 one is taken, as in Consul.
-pub(crate) fn of_family<'a>(
-    context: &Context<'_>,
-    own: &'a str,
-    tagged: impl Fn(&str) -> Option<&'a String>,
-) -> &'a str {
+pub(crate) fn of_family<'a>(ask: &Context<'_>, own: &'a str, tagged: impl Fn(&str) -> Option<&'a String>) -> &'a str {
     let is_set = |address: &&String| !address.is_empty();
-    let of = |v4, v6| match context.kind {
+    let of = |v4, v6| match ask.kind {
         RecordType::A => tagged(v4),
         RecordType::AAAA => tagged(v6),
         _ => tagged(v6).or_else(|| tagged(v4)),
     };
     let wan = || of("wan_ipv4", "wan_ipv6").filter(is_set).or_else(|| tagged("wan").filter(is_set));
-    let chosen = context.translates().then(wan).flatten().or_else(|| of("lan_ipv4", "lan_ipv6").filter(is_set));
+    let chosen = ask.translates().then(wan).flatten().or_else(|| of("lan_ipv4", "lan_ipv6").filter(is_set));
     chosen.map_or(own, String::as_str)
 }
 

@@ -57,14 +57,14 @@ fn authorization(settings: &Settings<'_>) -> Authorization {
 }
 
 pub(super) fn read(settings: &Settings<'_>, server: bool) -> Result<AutoConfig, ConfigError> {
-    let gives = server && settings.on("auto_config.authorization.enabled");
-    let takes = !server && settings.on("auto_config.enabled");
-    if gives && !settings.on("acl.enabled") {
+    let serves_config = server && settings.on("auto_config.authorization.enabled");
+    let requests_config = !server && settings.on("auto_config.enabled");
+    if serves_config && !settings.on("acl.enabled") {
         let problem = "needs acl.enabled: without tokens each agent would get a certificate, introduced or not";
         return settings.refuse("auto_config.authorization.enabled", problem);
     }
-    if !takes {
-        return Ok(AutoConfig { authorization: gives.then(|| authorization(settings)), introduction: None });
+    if !requests_config {
+        return Ok(AutoConfig { authorization: serves_config.then(|| authorization(settings)), introduction: None });
     }
     let introduction = Introduction {
         token: Secret::from(settings.text("auto_config.intro_token").unwrap_or_default().to_owned()),

@@ -1,7 +1,7 @@
 //! The resolved configuration as JSON, under the names of Consul's `DebugConfig`. Secrets are never included.
 
 use super::grpc::GrpcConfig;
-use super::raw::{Raw, opened};
+use super::raw::{Raw, parse_definition};
 use super::resolved::Resolved;
 use super::tls::TlsFace;
 use super::wan::WanConfig;
@@ -32,7 +32,7 @@ pub(crate) type Definitions = Vec<Box<RawValue>>;
 /// Definitions as written, without their secrets. Each is serialized at once to save memory, as there may be thousands.
 pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitions {
     let shown = |text| {
-        let (mut definition, _) = opened(text);
+        let (mut definition, _) = parse_definition(text);
         hide(&mut definition);
         to_raw_value(&definition).expect("a value in memory")
     };
@@ -304,17 +304,17 @@ fn dns(r: &Resolved) -> Value {
 
 fn tls(r: &Resolved) -> Value {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
-    let face = |face: &TlsFace, verify_outgoing: bool, verify_name: bool| {
+    let port_settings = |port_settings: &TlsFace, verify_outgoing: bool, verify_name: bool| {
         json!({
-            "CAFile": path(&face.ca_file), "CAPath": path(&face.ca_path), "CipherSuites": face.ciphers,
-            "CertFile": path(&face.own.as_ref().map(|(certificate, _)| certificate.clone())), "KeyFile": HIDDEN,
-            "TLSMinVersion": if face.newest_only { "TLSv1_3" } else { "TLSv1_2" },
-            "VerifyIncoming": face.verify_incoming, "VerifyOutgoing": verify_outgoing, "VerifyServerHostname": verify_name,
+            "CAFile": path(&port_settings.ca_file), "CAPath": path(&port_settings.ca_path), "CipherSuites": port_settings.ciphers,
+            "CertFile": path(&port_settings.own.as_ref().map(|(certificate, _)| certificate.clone())), "KeyFile": HIDDEN,
+            "TLSMinVersion": if port_settings.newest_only { "TLSv1_3" } else { "TLSv1_2" },
+            "VerifyIncoming": port_settings.verify_incoming, "VerifyOutgoing": verify_outgoing, "VerifyServerHostname": verify_name,
         })
     };
     json!({"TLS": {
-        "HTTPS": face(&r.tls.https, false, false),
-        "InternalRPC": face(&r.tls.rpc, r.tls.verify_outgoing, r.tls.server_name.is_some()),
+        "HTTPS": port_settings(&r.tls.https, false, false),
+        "InternalRPC": port_settings(&r.tls.rpc, r.tls.verify_outgoing, r.tls.server_name.is_some()),
     }})
 }
 

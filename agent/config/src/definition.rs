@@ -12,12 +12,12 @@ use serde_json::{Map, Value};
 
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Defined {
+pub(crate) enum DefinitionKind {
     Service,
     Check,
 }
 
-impl Defined {
+impl DefinitionKind {
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Service => "service",
@@ -97,31 +97,36 @@ static ACCESS_LOGS: Block =
 static ENVOY_EXTENSION: Block = Block { keys: "name required arguments consul_version envoy_version", inner: &[] };
 
 /// Keys of checks that hold a duration.
-const SPANS: [&str; 4] = ["interval", "timeout", "ttl", "deregister_critical_service_after"];
+const DURATION_KEYS: [&str; 4] = ["interval", "timeout", "ttl", "deregister_critical_service_after"];
 
-fn block(what: Defined) -> &'static Block {
+fn block(what: DefinitionKind) -> &'static Block {
     match what {
-        Defined::Service => &SERVICE,
-        Defined::Check => &CHECK,
+        DefinitionKind::Service => &SERVICE,
+        DefinitionKind::Check => &CHECK,
     }
 }
 
 /// Reports every unknown key of a definition, with the nearest known one, and every key that is written in two
 /// spellings. `path` is the key that holds the definition.
-pub(crate) fn misspelt(what: Defined, file: &str, path: &str, definition: &Map<String, Value>) -> Vec<ConfigError> {
+pub(crate) fn check_keys(
+    what: DefinitionKind,
+    file: &str,
+    path: &str,
+    definition: &Map<String, Value>,
+) -> Vec<ConfigError> {
     let mut found = Vec::new();
-    block(what).misspelt(file, path, definition, &mut found);
+    block(what).check_keys(file, path, definition, &mut found);
     found
 }
 
 /// The definition in the form of a request's body. In files numbers are seconds, in bodies nanoseconds. The checks of a
 /// service are put in Consul's order, by which they are numbered: `checks` before `check`.
-pub(crate) fn as_sent(what: Defined, definition: &Map<String, Value>) -> Map<String, Value> {
-    let mut sent = definition.clone();
-    block(what).spell_spans(&mut sent);
-    if what == Defined::Service {
+pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Value>) -> Map<String, Value> {
+    let mut body = definition.clone();
+    block(what).seconds_to_durations(&mut body);
+    if what == DefinitionKind::Service {
         // In a file, a weight that is left out is 1.
-        if let Some((_, Value::Object(weights))) = sent.iter_mut().find(|(key, _)| same(key, "weights")) {
+        if let Some((_, Value::Object(weights))) = body.iter_mut().find(|(key, _)| same(key, "weights")) {
             for name in ["passing", "warning"] {
                 if !weights.keys().any(|key| same(key, name)) {
                     weights.insert(name.to_owned(), 1.into());
@@ -130,22 +135,22 @@ pub(crate) fn as_sent(what: Defined, definition: &Map<String, Value>) -> Map<Str
         }
         let mut checks = Vec::new();
         for name in ["checks", "check"] {
-            let key = sent.keys().find(|key| same(key, name)).cloned();
-            match key.and_then(|key| sent.remove(&key)) {
+            let key = body.keys().find(|key| same(key, name)).cloned();
+            match key.and_then(|key| body.remove(&key)) {
                 Some(Value::Array(list)) => checks.extend(list),
                 Some(Value::Null) | None => {}
                 Some(one) => checks.push(one),
             }
         }
         if !checks.is_empty() {
-            sent.insert("checks".to_owned(), Value::Array(checks));
+            body.insert("checks".to_owned(), Value::Array(checks));
         }
     }
-    sent
+    body
 }
 
 impl Block {
-    fn misspelt(&self, file: &str, path: &str, body: &Map<String, Value>, found: &mut Vec<ConfigError>) {
+    fn check_keys(&self, file: &str, path: &str, body: &Map<String, Value>, found: &mut Vec<ConfigError>) {
         for (key, value) in body {
             let written = format!("{path}.{key}");
             if let Some(other) = body.keys().find(|other| *other < key && same(other, key)) {
@@ -153,11 +158,11 @@ impl Block {
             }
             match self.inner.iter().find(|(name, _)| same(name, key)) {
                 // A value that is no block has the wrong type, which is reported where it is read.
-                Some((_, Keys(block))) => blocks(value).for_each(|body| block.misspelt(file, &written, body, found)),
+                Some((_, Keys(block))) => blocks(value).for_each(|body| block.check_keys(file, &written, body, found)),
                 Some((_, Named(block))) => {
                     for (name, value) in blocks(value).flatten() {
                         let written = format!("{written}.{name}");
-                        blocks(value).for_each(|body| block.misspelt(file, &written, body, found));
+                        blocks(value).for_each(|body| block.check_keys(file, &written, body, found));
                     }
                 }
                 None if self.keys.split_whitespace().any(|name| same(name, key)) => {}
@@ -170,18 +175,18 @@ impl Block {
         }
     }
 
-    fn spell_spans(&self, body: &mut Map<String, Value>) {
+    fn seconds_to_durations(&self, body: &mut Map<String, Value>) {
         for (key, value) in body.iter_mut() {
             if let Value::Number(seconds) = value
-                && SPANS.iter().any(|name| same(name, key))
+                && DURATION_KEYS.iter().any(|name| same(name, key))
             {
                 *value = format!("{seconds}s").into();
             }
             let Some((_, Keys(block))) = self.inner.iter().find(|(name, _)| same(name, key)) else { continue };
             match value {
-                Value::Object(body) => block.spell_spans(body),
+                Value::Object(body) => block.seconds_to_durations(body),
                 Value::Array(list) => {
-                    list.iter_mut().filter_map(Value::as_object_mut).for_each(|body| block.spell_spans(body));
+                    list.iter_mut().filter_map(Value::as_object_mut).for_each(|body| block.seconds_to_durations(body));
                 }
                 _ => {}
             }
@@ -207,16 +212,23 @@ impl Spec {
     ///
     /// # Errors
     /// [`ConfigError::Definition`], which names the definition and the key as the file spells it.
-    pub(crate) fn read(what: Defined, file: &str, number: usize, definition: &Value) -> Result<Self, ConfigError> {
+    pub(crate) fn read(
+        what: DefinitionKind,
+        file: &str,
+        number: usize,
+        definition: &Value,
+    ) -> Result<Self, ConfigError> {
         let read = match what {
-            Defined::Service => ServiceSpec::parse(definition).and_then(in_one_place).and_then(|service| {
-                let sidecar = service.sidecar(definition)?;
-                Ok(Self::Service([service].into_iter().chain(sidecar).collect()))
-            }),
-            Defined::Check => CheckSpec::parse(definition).map(|spec| Self::Check(Box::new(spec))),
+            DefinitionKind::Service => {
+                ServiceSpec::parse(definition).and_then(check_single_endpoint).and_then(|service| {
+                    let sidecar = service.sidecar(definition)?;
+                    Ok(Self::Service([service].into_iter().chain(sidecar).collect()))
+                })
+            }
+            DefinitionKind::Check => CheckSpec::parse(definition).map(|spec| Self::Check(Box::new(spec))),
         };
         read.map_err(|error| {
-            let of_inner = if what == Defined::Service { of_inner_check(definition, &error) } else { None };
+            let of_inner = if what == DefinitionKind::Service { of_inner_check(definition, &error) } else { None };
             let problem = of_inner.unwrap_or_else(|| problem(definition, &error));
             ConfigError::Definition { file: file.to_owned(), what: named(what.word(), definition, number), problem }
         })
@@ -254,7 +266,7 @@ impl Spec {
 }
 
 /// Refuses a service with both a socket and a port or an address. Consul accepts it over HTTP, but not in files.
-fn in_one_place(spec: ServiceSpec) -> Result<ServiceSpec, SpecError> {
+fn check_single_endpoint(spec: ServiceSpec) -> Result<ServiceSpec, SpecError> {
     let service = &spec.service;
     if service.socket_path.is_empty() || (service.port == 0 && service.address.is_empty()) {
         return Ok(spec);
@@ -277,10 +289,10 @@ fn named(word: &str, definition: &Value, number: usize) -> String {
 fn of_inner_check(service: &Value, refused: &SpecError) -> Option<String> {
     let object = Object::of(service).ok()?;
     let checks = object.get("Check").into_iter().chain(object.list("Checks").unwrap_or_default());
-    checks.enumerate().find_map(|(place, check)| {
+    checks.enumerate().find_map(|(position, check)| {
         let filled = check.as_object().is_none_or(|fields| !fields.is_empty());
         let error = CheckSpec::parse_inner(check).err().filter(|error| filled && error == refused)?;
-        Some(format!("{}: {}", named("check", check, place + 1), problem(check, &error)))
+        Some(format!("{}: {}", named("check", check, position + 1), problem(check, &error)))
     })
 }
 
@@ -313,11 +325,11 @@ fn spelled(value: &Value, field: &str) -> Option<String> {
 ///
 /// # Errors
 /// [`ConfigError::Definition`].
-pub(crate) fn runnable(what: Defined, file: &str, spec: &Spec, scripts: bool) -> Result<(), ConfigError> {
+pub(crate) fn runnable(what: DefinitionKind, file: &str, spec: &Spec, scripts: bool) -> Result<(), ConfigError> {
     for check in spec.checks() {
         let name = match what {
-            Defined::Service => format!("service {:?}: check {:?}", spec.id(), &*check.id),
-            Defined::Check => format!("check {:?}", &*check.id),
+            DefinitionKind::Service => format!("service {:?}: check {:?}", spec.id(), &*check.id),
+            DefinitionKind::Check => format!("check {:?}", &*check.id),
         };
         if check.kind.is_script() && !scripts {
             let problem = "it runs a program, and scripts are disabled on this agent; set enable_local_script_checks \
@@ -334,18 +346,18 @@ mod tests {
     use serde_json::json;
 
     #[track_caller]
-    fn check_keys(what: Defined, definition: Value, expected: &[&str]) {
+    fn check_keys(what: DefinitionKind, definition: Value, expected: &[&str]) {
         let body = definition.as_object().expect("an object");
-        let found = misspelt(what, "f", what.word(), body);
+        let found = check_keys(what, "f", what.word(), body);
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert_eq!(found, expected, "{definition}");
     }
 
     #[test]
     fn unknown_keys_are_found_at_any_depth_and_the_operators_own_names_are_not_keys() {
-        check_keys(Defined::Service, json!({"name": "a", "EnableTagOverride": true, "ID": "x"}), &[]);
+        check_keys(DefinitionKind::Service, json!({"name": "a", "EnableTagOverride": true, "ID": "x"}), &[]);
         check_keys(
-            Defined::Service,
+            DefinitionKind::Service,
             json!({"prot": 80, "check": [{"timout": "1s"}], "weights": {"pasing": 1}}),
             &[
                 "f: invalid config key \"service.check.timout\"; did you mean \"service.check.timeout\"?",
@@ -354,7 +366,7 @@ mod tests {
             ],
         );
         check_keys(
-            Defined::Service,
+            DefinitionKind::Service,
             json!({"meta": {"prot": "x"}, "tagged_addresses": {"prot": {"address": "a", "prot": 1}},
                 "proxy": {"config": {"prot": 1}, "upstreams": [{"prot": 1}]},
                 "connect": {"sidecar_service": {"connect": {"nativ": true}}}}),
@@ -366,14 +378,18 @@ mod tests {
                  \"service.tagged_addresses.prot.port\"?",
             ],
         );
-        check_keys(Defined::Check, json!({"scriptargs": [], "header": {"X": ["y"]}, "dockercontainerid": "c"}), &[]);
         check_keys(
-            Defined::Check,
+            DefinitionKind::Check,
+            json!({"scriptargs": [], "header": {"X": ["y"]}, "dockercontainerid": "c"}),
+            &[],
+        );
+        check_keys(
+            DefinitionKind::Check,
             json!({"htpp": ""}),
             &["f: invalid config key \"check.htpp\"; did you mean \"check.http\"?"],
         );
         check_keys(
-            Defined::Service,
+            DefinitionKind::Service,
             json!({"name": "a", "port": 1, "Port": 2}),
             &["f: service.port is written twice, as \"Port\" and as \"port\"; leave one of them out"],
         );
@@ -385,22 +401,28 @@ mod tests {
             "connect": {"sidecar_service": {"check": {"TTL": 5}}}});
         let expected = json!({"name": "a", "checks": [{"tcp": "a:1", "interval": "1.5s", "output_max_size": 9}, {"ttl": "30s"}],
             "connect": {"sidecar_service": {"check": {"TTL": "5s"}}}});
-        assert_eq!(Value::Object(as_sent(Defined::Service, service.as_object().expect("an object"))), expected);
+        assert_eq!(
+            Value::Object(to_request_body(DefinitionKind::Service, service.as_object().expect("an object"))),
+            expected
+        );
         let check = json!({"name": "c", "http": "http://x", "interval": 10, "deregistercriticalserviceafter": 90});
         let expected =
             json!({"name": "c", "http": "http://x", "interval": "10s", "deregistercriticalserviceafter": "90s"});
-        assert_eq!(Value::Object(as_sent(Defined::Check, check.as_object().expect("an object"))), expected);
+        assert_eq!(
+            Value::Object(to_request_body(DefinitionKind::Check, check.as_object().expect("an object"))),
+            expected
+        );
     }
 
     #[track_caller]
-    fn check_refused(what: Defined, definition: Value, expected: &str) {
+    fn check_refused(what: DefinitionKind, definition: Value, expected: &str) {
         let error = Spec::read(what, "f", 2, &definition).err().expect("refused").to_string();
         assert_eq!(error, expected, "{definition}");
     }
 
     #[test]
     fn a_wrong_definition_is_named_and_its_key_spelled_as_it_is_written() {
-        use Defined::{Check, Service};
+        use DefinitionKind::{Check, Service};
         check_refused(Service, json!({"port": 1}), "f: service 2: Missing service name");
         check_refused(
             Service,

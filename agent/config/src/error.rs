@@ -91,18 +91,18 @@ impl ConfigError {
 
 /// Collects errors, so that one run reports all of them.
 #[derive(Debug, Default)]
-pub(crate) struct Faults(Vec<ConfigError>);
+pub(crate) struct Errors(Vec<ConfigError>);
 
-impl Faults {
+impl Errors {
     pub(crate) fn add(&mut self, error: ConfigError) {
         match error {
-            ConfigError::Several(errors) => self.0.extend(errors),
+            ConfigError::Several(several) => self.0.extend(several),
             error => self.0.push(error),
         }
     }
 
     /// The value, if it was read without an error; otherwise the error is collected.
-    pub(crate) fn keep<T>(&mut self, read: Result<T, ConfigError>) -> Option<T> {
+    pub(crate) fn collect<T>(&mut self, read: Result<T, ConfigError>) -> Option<T> {
         read.map_err(|error| self.add(error)).ok()
     }
 
@@ -110,7 +110,7 @@ impl Faults {
     ///
     /// # Errors
     /// All collected errors, as one.
-    pub(crate) fn or<T>(self, value: T) -> Result<T, ConfigError> {
+    pub(crate) fn into_result<T>(self, value: T) -> Result<T, ConfigError> {
         if self.is_empty() { Ok(value) } else { Err(self.into()) }
     }
 
@@ -119,10 +119,10 @@ impl Faults {
     }
 }
 
-impl From<Faults> for ConfigError {
+impl From<Errors> for ConfigError {
     /// A single error is returned as it is.
-    fn from(mut faults: Faults) -> Self {
-        if faults.0.len() == 1 { faults.0.remove(0) } else { Self::Several(faults.0) }
+    fn from(mut errors: Errors) -> Self {
+        if errors.0.len() == 1 { errors.0.remove(0) } else { Self::Several(errors.0) }
     }
 }
 

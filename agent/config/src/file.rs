@@ -62,16 +62,18 @@ fn parse_bounded(
     warnings: &mut Vec<String>,
     containers: usize,
 ) -> Result<Map<String, Value>, ConfigError> {
-    let fault = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
+    let syntax_error = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
     let mut repeated = Repeated::new();
     // HCL includes JSON.
     let map = match if text.trim_start().starts_with('{') { Format::Json } else { format } {
         Format::Hcl => hcl::parse(text, &mut repeated, containers)
-            .map_err(|error| fault(error.line, error.column, error.message))?,
+            .map_err(|error| syntax_error(error.line, error.column, error.message))?,
         Format::Json if text.trim().is_empty() => Map::new(),
         Format::Json => match json(text, &mut repeated) {
             Ok(Value::Object(map)) => map,
-            Ok(_) => return Err(fault(1, 1, "a configuration file holds one JSON object, in braces".to_owned())),
+            Ok(_) => {
+                return Err(syntax_error(1, 1, "a configuration file holds one JSON object, in braces".to_owned()));
+            }
             Err(error) => {
                 // The position is reported separately, so serde_json's own at the end of the message is cut off.
                 let message = error.to_string();
@@ -81,7 +83,7 @@ fn parse_bounded(
                     text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
                 let at = text.floor_char_boundary((line_start + error.column()).saturating_sub(1));
                 let (line, column) = hcl::line_and_column(text, at);
-                return Err(fault(line, column, message));
+                return Err(syntax_error(line, column, message));
             }
         },
     };

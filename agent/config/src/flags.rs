@@ -188,8 +188,8 @@ pub fn read(matches: &ArgMatches) -> Result<AgentArgs, ConfigError> {
 fn ordered_paths(matches: &ArgMatches) -> Vec<PathBuf> {
     let mut found: Vec<(usize, PathBuf)> = Vec::new();
     for name in ["config-file", "config-dir"] {
-        let places = matches.indices_of(name).into_iter().flatten();
-        found.extend(places.zip(matches.get_many::<PathBuf>(name).into_iter().flatten().cloned()));
+        let positions = matches.indices_of(name).into_iter().flatten();
+        found.extend(positions.zip(matches.get_many::<PathBuf>(name).into_iter().flatten().cloned()));
     }
     found.sort();
     found.into_iter().map(|(_, path)| path).collect()

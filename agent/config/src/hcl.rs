@@ -27,8 +27,8 @@ pub(crate) struct HclError {
 /// # Errors
 /// [`HclError`] at the first syntax error.
 pub(crate) fn parse(text: &str, repeated: &mut Repeated, containers: usize) -> Result<Map<String, Value>, HclError> {
-    let mut reader = Reader { text, at: 0, repeated, containers, is_json: false, outline: None };
-    reader.body(false, 0).map_err(|Fault { at, message }| {
+    let mut parser = Parser { text, at: 0, repeated, containers, is_json: false, outline: None };
+    parser.body(false, 0).map_err(|OffsetError { at, message }| {
         let (line, column) = line_and_column(text, at);
         HclError { line, column, message }
     })
@@ -39,11 +39,11 @@ pub(crate) fn keys(text: &str) -> Vec<Key> {
     let is_json = text.trim_start().starts_with('{');
     let repeated = &mut Repeated::new();
     let outline = Some(Outline::default());
-    let mut reader = Reader { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
+    let mut parser = Parser { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
     // A syntax error only ends the outline.
     let _ =
-        if is_json { reader.skip().and_then(|()| reader.value(0)).map(drop) } else { reader.body(false, 0).map(drop) };
-    reader.outline.unwrap_or_default().keys
+        if is_json { parser.skip().and_then(|()| parser.value(0)).map(drop) } else { parser.body(false, 0).map(drop) };
+    parser.outline.unwrap_or_default().keys
 }
 
 /// The position of the byte at this offset.
@@ -105,12 +105,12 @@ impl Outline {
 }
 
 /// An error whose position is not yet translated into line and column.
-struct Fault {
+struct OffsetError {
     at: usize,
     message: String,
 }
 
-struct Reader<'a, 'b> {
+struct Parser<'a, 'b> {
     text: &'a str,
     at: usize,
     repeated: &'b mut Repeated,
@@ -121,14 +121,14 @@ struct Reader<'a, 'b> {
     outline: Option<Outline>,
 }
 
-impl<'a> Reader<'a, '_> {
-    fn fault<T>(&self, message: impl Into<String>) -> Result<T, Fault> {
-        Err(Fault { at: self.at, message: message.into() })
+impl<'a> Parser<'a, '_> {
+    fn error<T>(&self, message: impl Into<String>) -> Result<T, OffsetError> {
+        Err(OffsetError { at: self.at, message: message.into() })
     }
 
-    fn count(&mut self, containers: usize) -> Result<(), Fault> {
+    fn count(&mut self, containers: usize) -> Result<(), OffsetError> {
         let Some(left) = self.containers.checked_sub(containers) else {
-            return self.fault("too many blocks and lists; split the text");
+            return self.error("too many blocks and lists; split the text");
         };
         self.containers = left;
         Ok(())
@@ -164,7 +164,7 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// Skips blanks and comments: `#`, `//` and `/* */`.
-    fn skip(&mut self) -> Result<(), Fault> {
+    fn skip(&mut self) -> Result<(), OffsetError> {
         loop {
             self.take_while(char::is_whitespace);
             let rest = self.rest();
@@ -173,7 +173,7 @@ impl<'a> Reader<'a, '_> {
             } else if rest.starts_with("/*") {
                 match rest.find("*/") {
                     Some(end) => self.at += end + 2,
-                    None => return self.fault("this comment has no end; close it with */"),
+                    None => return self.error("this comment has no end; close it with */"),
                 }
             } else {
                 return Ok(());
@@ -182,22 +182,22 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// The content of an object or of the whole file.
-    fn body(&mut self, braced: bool, depth: u32) -> Result<Map<String, Value>, Fault> {
+    fn body(&mut self, braced: bool, depth: u32) -> Result<Map<String, Value>, OffsetError> {
         if depth > DEPTH_MAX {
-            return self.fault(format!("nested deeper than {DEPTH_MAX} levels"));
+            return self.error(format!("nested deeper than {DEPTH_MAX} levels"));
         }
         self.count(1)?;
         let mut found = Map::new();
         loop {
             self.skip()?;
             match self.peek() {
-                None if braced => return self.fault("this block has no end; a closing } is missing"),
+                None if braced => return self.error("this block has no end; a closing } is missing"),
                 None => return Ok(found),
                 Some('}') if braced => {
                     self.at += 1;
                     return Ok(found);
                 }
-                Some('}') => return self.fault("a closing } that nothing opened"),
+                Some('}') => return self.error("a closing } that nothing opened"),
                 Some(_) => {}
             }
             let (key, value) = self.item(depth)?;
@@ -208,7 +208,7 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// `key = value`, `key { … }` or `key "label" { … }`.
-    fn item(&mut self, depth: u32) -> Result<(String, Value), Fault> {
+    fn item(&mut self, depth: u32) -> Result<(String, Value), OffsetError> {
         let at = self.at;
         let key = self.key()?;
         if let Some(outline) = &mut self.outline {
@@ -221,7 +221,7 @@ impl<'a> Reader<'a, '_> {
         Ok((key, value))
     }
 
-    fn after_key(&mut self, key: &str, key_at: usize, depth: u32) -> Result<Value, Fault> {
+    fn after_key(&mut self, key: &str, key_at: usize, depth: u32) -> Result<Value, OffsetError> {
         let mut labels = Vec::new();
         loop {
             self.skip()?;
@@ -235,11 +235,11 @@ impl<'a> Reader<'a, '_> {
                     return self.value(depth);
                 }
                 Some('{') => break,
-                Some(_) if labels.len() < 8 => labels.push(self.key().map_err(|fault| Fault {
-                    at: fault.at,
+                Some(_) if labels.len() < 8 => labels.push(self.key().map_err(|error| OffsetError {
+                    at: error.at,
                     message: format!("after \"{key}\" comes = and a value, or a block in braces"),
                 })?),
-                _ => return self.fault(format!("after \"{key}\" comes = and a value, or a block in braces")),
+                _ => return self.error(format!("after \"{key}\" comes = and a value, or a block in braces")),
             }
         }
         self.count(labels.len())?;
@@ -249,7 +249,7 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// A pair of braces, which errors will place `at` this offset.
-    fn block(&mut self, at: usize, depth: u32) -> Result<Value, Fault> {
+    fn block(&mut self, at: usize, depth: u32) -> Result<Value, OffsetError> {
         self.at += 1;
         let first_key = self.outline.as_ref().map_or(0, |outline| outline.keys.len());
         let content = self.body(true, depth + 1)?;
@@ -259,7 +259,7 @@ impl<'a> Reader<'a, '_> {
         Ok(Value::Object(content))
     }
 
-    fn key(&mut self) -> Result<String, Fault> {
+    fn key(&mut self) -> Result<String, OffsetError> {
         if self.peek() == Some('"') {
             return self.string();
         }
@@ -267,12 +267,12 @@ impl<'a> Reader<'a, '_> {
         if !self.peek().is_some_and(start) {
             let got =
                 self.peek().map_or_else(|| "the end of the file".to_owned(), |c| format!("'{}'", c.escape_debug()));
-            return self.fault(format!("expected a key, found {got}"));
+            return self.error(format!("expected a key, found {got}"));
         }
         Ok(self.take_while(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.')).to_owned())
     }
 
-    fn value(&mut self, depth: u32) -> Result<Value, Fault> {
+    fn value(&mut self, depth: u32) -> Result<Value, OffsetError> {
         match self.peek() {
             Some('"') => self.string().map(Value::String),
             Some('{') => self.block(self.at, depth),
@@ -288,20 +288,20 @@ impl<'a> Reader<'a, '_> {
                     "true" => Ok(Value::Bool(true)),
                     "false" => Ok(Value::Bool(false)),
                     "null" => Ok(Value::Null),
-                    word => Err(Fault {
+                    word => Err(OffsetError {
                         at: start,
                         message: format!("{word} is not a value; a text is written \"{word}\""),
                     }),
                 }
             }
-            Some(c) => self.fault(format!("expected a value, found '{}'", c.escape_debug())),
-            None => self.fault("expected a value, found the end of the file"),
+            Some(c) => self.error(format!("expected a value, found '{}'", c.escape_debug())),
+            None => self.error("expected a value, found the end of the file"),
         }
     }
 
-    fn list(&mut self, depth: u32) -> Result<Value, Fault> {
+    fn list(&mut self, depth: u32) -> Result<Value, OffsetError> {
         if depth > DEPTH_MAX {
-            return self.fault(format!("nested deeper than {DEPTH_MAX} levels"));
+            return self.error(format!("nested deeper than {DEPTH_MAX} levels"));
         }
         self.count(1)?;
         let mut found = Vec::new();
@@ -311,17 +311,17 @@ impl<'a> Reader<'a, '_> {
                 return Ok(Value::Array(found));
             }
             if self.peek().is_none() {
-                return self.fault("this list has no end; a closing ] is missing");
+                return self.error("this list has no end; a closing ] is missing");
             }
             found.push(self.value(depth)?);
             self.skip()?;
             if !self.take(',') && self.peek() != Some(']') {
-                return self.fault("expected , or ] after an element of a list");
+                return self.error("expected , or ] after an element of a list");
             }
         }
     }
 
-    fn number(&mut self) -> Result<Value, Fault> {
+    fn number(&mut self) -> Result<Value, OffsetError> {
         let start = self.at;
         let word = self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '+' | '.'));
         let negative = word.starts_with('-');
@@ -339,14 +339,14 @@ impl<'a> Reader<'a, '_> {
             Some(number) => Some(Number::from(if negative { number.wrapping_neg() } else { number })),
             None => digits.parse::<f64>().ok().and_then(|f| tree::number(if negative { -f } else { f })),
         };
-        value.map(Value::Number).ok_or_else(|| Fault {
+        value.map(Value::Number).ok_or_else(|| OffsetError {
             at: start,
             message: format!("{word} is not a number; a text is written \"{word}\""),
         })
     }
 
     /// A quoted string. Inside `${ … }` everything is kept as written, including quotes and newlines.
-    fn string(&mut self) -> Result<String, Fault> {
+    fn string(&mut self) -> Result<String, OffsetError> {
         if self.is_json {
             return self.json_string();
         }
@@ -357,12 +357,15 @@ impl<'a> Reader<'a, '_> {
         loop {
             let here = self.at;
             let Some(c) = self.next() else {
-                return Err(Fault { at: start, message: "this text has no end; a closing \" is missing".to_owned() });
+                return Err(OffsetError {
+                    at: start,
+                    message: "this text has no end; a closing \" is missing".to_owned(),
+                });
             };
             match c {
                 '"' if braces == 0 => return Ok(out),
                 '\n' if braces == 0 => {
-                    return Err(Fault {
+                    return Err(OffsetError {
                         at: start,
                         message: "this text does not end on its line; use <<EOF".to_owned(),
                     });
@@ -381,17 +384,17 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn json_string(&mut self) -> Result<String, Fault> {
+    fn json_string(&mut self) -> Result<String, OffsetError> {
         let mut strings = serde_json::Deserializer::from_str(self.rest()).into_iter();
-        let Some(Ok(text)) = strings.next() else { return self.fault("this is no JSON string") };
+        let Some(Ok(text)) = strings.next() else { return self.error("this is no JSON string") };
         self.at += strings.byte_offset();
         Ok(text)
     }
 
-    fn escape(&mut self, start: usize) -> Result<char, Fault> {
-        let coded = |reader: &mut Self, length: usize, radix: u32| {
-            let code = reader.rest().get(..length).and_then(|digits| u32::from_str_radix(digits, radix).ok());
-            reader.at += if code.is_some() { length } else { 0 };
+    fn escape(&mut self, start: usize) -> Result<char, OffsetError> {
+        let coded = |parser: &mut Self, length: usize, radix: u32| {
+            let code = parser.rest().get(..length).and_then(|digits| u32::from_str_radix(digits, radix).ok());
+            parser.at += if code.is_some() { length } else { 0 };
             code.and_then(char::from_u32)
         };
         let found = match self.next() {
@@ -412,20 +415,21 @@ impl<'a> Reader<'a, '_> {
             }
             _ => None,
         };
-        found.ok_or_else(|| Fault { at: start, message: "unknown escape; a backslash is written \\\\".to_owned() })
+        found
+            .ok_or_else(|| OffsetError { at: start, message: "unknown escape; a backslash is written \\\\".to_owned() })
     }
 
     /// `<<EOF` up to a line that is only `EOF`. `<<-EOF` also removes the indentation that all lines share.
-    fn heredoc(&mut self) -> Result<Value, Fault> {
+    fn heredoc(&mut self) -> Result<Value, OffsetError> {
         let start = self.at;
-        let Some(after) = self.rest().strip_prefix("<<") else { return self.fault("expected a value, found '<'") };
+        let Some(after) = self.rest().strip_prefix("<<") else { return self.error("expected a value, found '<'") };
         self.at += 2;
         let indented = after.starts_with('-');
         self.at += usize::from(indented);
         let mark = self.take_while(|c| c.is_alphanumeric() || c == '_');
         self.take('\r');
         if mark.is_empty() || !self.take('\n') {
-            return Err(Fault {
+            return Err(OffsetError {
                 at: start,
                 message: "a text of several lines begins with <<EOF and a new line".to_owned(),
             });
@@ -433,7 +437,10 @@ impl<'a> Reader<'a, '_> {
         let mut lines = Vec::new();
         loop {
             if self.rest().is_empty() {
-                return Err(Fault { at: start, message: format!("this text has no end; a line {mark} is missing") });
+                return Err(OffsetError {
+                    at: start,
+                    message: format!("this text has no end; a line {mark} is missing"),
+                });
             }
             let line = self.take_while(|c| c != '\n');
             let line = line.strip_suffix('\r').unwrap_or(line);

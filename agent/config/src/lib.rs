@@ -27,7 +27,7 @@ pub mod malformed;
 mod monitor;
 mod options;
 mod os;
-mod place;
+mod position;
 mod raw;
 mod resolve;
 mod resolved;
@@ -42,8 +42,8 @@ mod tests;
 mod tls;
 mod tree;
 mod ui;
-mod unbuilt;
-mod unix;
+mod unix_sockets;
+mod unsupported;
 pub mod vault;
 mod wan;
 
@@ -65,11 +65,11 @@ pub use resolved::{
 pub use sources::{Reread, Sources};
 pub use tls::{AutoEncrypt, TlsConfig, TlsFace};
 pub use ui::UiConfig;
-pub use unix::UnixSockets;
+pub use unix_sockets::UnixSockets;
 #[doc(hidden)]
 pub use wan::WanConfig;
 
-use error::Faults;
+use error::Errors;
 use raw::Raw;
 use serde_json::Value;
 use settings::Settings;
@@ -101,7 +101,7 @@ const GIVEN_SOURCE: &str = "auto_config";
 /// # Errors
 /// Every [`ConfigError`] of the files. Of the remaining errors, all that do not just follow from others.
 pub fn load(args: &AgentArgs, host: &Host) -> Result<Resolved, ConfigError> {
-    read(args, host).map(|(_, _, resolved)| resolved).map_err(ConfigError::placed)
+    read(args, host).map(|(_, _, resolved)| resolved).map_err(ConfigError::with_position)
 }
 
 /// Whether the arguments ask for a log in JSON, as far as they can be read. It decides how their errors are printed.
@@ -119,9 +119,9 @@ pub fn wants_json_log(args: &AgentArgs) -> bool {
 
 /// The settings of each file, all settings together, and what they make.
 fn read(args: &AgentArgs, host: &Host) -> Result<(BTreeMap<String, Raw>, Raw, Resolved), ConfigError> {
-    let (mut warnings, mut faults) = (Vec::new(), Faults::default());
+    let (mut warnings, mut faults) = (Vec::new(), Errors::default());
     let files = file::read_each(&args.paths, args.format, &mut warnings);
-    let files: Vec<_> = files.into_iter().filter_map(|(name, raw)| Some((name, faults.keep(raw)?))).collect();
+    let files: Vec<_> = files.into_iter().filter_map(|(name, raw)| Some((name, faults.collect(raw)?))).collect();
     let merged = merge(args, &files, faults, &mut warnings)?;
     let resolved = resolved(args, &merged, host, warnings)?;
     Ok((files.into_iter().collect(), merged, resolved))
@@ -145,7 +145,7 @@ pub fn of(text: &str) -> Resolved {
 fn merge(
     args: &AgentArgs,
     files: &[(String, Raw)],
-    mut faults: Faults,
+    mut faults: Errors,
     warnings: &mut Vec<String>,
 ) -> Result<Raw, ConfigError> {
     let mut raw = Raw::default();
@@ -157,23 +157,23 @@ fn merge(
             map.retain(|key, _| GIVEN.contains(&key.as_str()));
             Raw::read(GIVEN_SOURCE, &map)
         });
-        raw.merge(faults.keep(read).unwrap_or_default());
+        raw.merge(faults.collect(read).unwrap_or_default());
     }
     files.iter().for_each(|(_, file)| raw.merge(file.clone()));
     for (place, fragment) in args.fragments.iter().enumerate() {
         let name = format!("-hcl fragment {}", place + 1);
         let read = file::parse(&name, fragment, Format::Hcl, warnings).and_then(|map| Raw::read(&name, &map));
-        raw.merge(faults.keep(read).unwrap_or_default());
+        raw.merge(faults.collect(read).unwrap_or_default());
     }
     raw.merge(args.settings.clone());
     warnings.append(&mut raw.warnings);
     if !faults.is_empty() {
         // The other files may have mistakes that are found later only.
         let settings = Settings(&raw);
-        settings.definitions(definition::Defined::Service, &mut faults);
-        settings.definitions(definition::Defined::Check, &mut faults);
+        settings.definitions(definition::DefinitionKind::Service, &mut faults);
+        settings.definitions(definition::DefinitionKind::Check, &mut faults);
     }
-    faults.or(raw)
+    faults.into_result(raw)
 }
 
 /// The services defined in a file or a directory, each with the name of its file. They are checked as at the start of
@@ -182,12 +182,14 @@ fn merge(
 /// # Errors
 /// As [`load`].
 pub fn services(path: &PathBuf, warnings: &mut Vec<String>) -> Result<Vec<(String, Value)>, ConfigError> {
-    let (mut faults, mut raw) = (Faults::default(), Raw::default());
+    let (mut faults, mut raw) = (Errors::default(), Raw::default());
     for (_, read) in file::read_each(std::slice::from_ref(path), None, warnings) {
-        raw.merge(faults.keep(read).unwrap_or_default());
+        raw.merge(faults.collect(read).unwrap_or_default());
     }
-    let mut faults = faults.or(Faults::default()).map_err(ConfigError::placed)?;
+    let mut faults = faults.into_result(Errors::default()).map_err(ConfigError::with_position)?;
     let settings = Settings(&raw);
-    let found = settings.definitions(definition::Defined::Service, &mut faults);
-    faults.or(found.into_iter().map(|one| (one.file, raw::opened(one.text).0)).collect()).map_err(ConfigError::placed)
+    let found = settings.definitions(definition::DefinitionKind::Service, &mut faults);
+    faults
+        .into_result(found.into_iter().map(|one| (one.file, raw::parse_definition(one.text).0)).collect())
+        .map_err(ConfigError::with_position)
 }

@@ -1,8 +1,8 @@
 //! The untyped settings of files and flags: a value for each path of the schema, and its origin. Each source is read
 //! into one [`Raw`]. They are merged in order, and later ones override earlier ones.
 
-use super::definition::{self, Defined};
-use super::error::{ConfigError, Faults};
+use super::definition::{self, DefinitionKind};
+use super::error::{ConfigError, Errors};
 use super::file::written_twice;
 use super::schema::{self, Effect, Found, Key, Kind};
 use lictor_base::time::{NOTATION, parse_duration};
@@ -20,9 +20,9 @@ pub(crate) struct Leaf {
 
 /// Fingerprints of the values of settings, by path.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Prints(BTreeMap<String, u64>);
+pub(crate) struct Fingerprints(BTreeMap<String, u64>);
 
-impl Prints {
+impl Fingerprints {
     /// The paths at which a later reading differs.
     pub(crate) fn changed<'a>(&'a self, later: &'a Self) -> impl Iterator<Item = String> + use<'a> {
         let paths: BTreeSet<&String> = self.0.keys().chain(later.0.keys()).collect();
@@ -43,7 +43,7 @@ pub struct Raw {
 pub(crate) struct Packed(Box<str>);
 
 impl Packed {
-    pub(crate) fn open(&self) -> Raw {
+    pub(crate) fn unpack(&self) -> Raw {
         let (leaves, warnings): (Vec<(String, Value, Arc<str>)>, _) =
             serde_json::from_str(&self.0).expect("a text that was written here");
         let leaves = leaves.into_iter().map(|(path, value, source)| (path, Leaf { value, source }));
@@ -64,26 +64,26 @@ impl Raw {
     /// All errors of the source: [`ConfigError::UnknownKey`], [`ConfigError::Type`] and [`ConfigError::Value`].
     pub(crate) fn read(source: &str, body: &Map<String, Value>) -> Result<Self, ConfigError> {
         let mut raw = Self::default();
-        let mut faults = Faults::default();
-        raw.read_block(&Arc::from(source), "", body, &mut faults);
+        let mut errors = Errors::default();
+        raw.read_block(&Arc::from(source), "", body, &mut errors);
         // As in Consul, setting the datacenter of access control switches access control on.
         if raw.leaves.contains_key("acl_datacenter") {
             raw.set("acl.enabled", Value::Bool(true), source);
         }
-        faults.or(raw)
+        errors.into_result(raw)
     }
 
-    fn read_block(&mut self, source: &Arc<str>, prefix: &str, body: &Map<String, Value>, faults: &mut Faults) {
+    fn read_block(&mut self, source: &Arc<str>, prefix: &str, body: &Map<String, Value>, errors: &mut Errors) {
         for (key, value) in body {
             let written = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
             let path = written.to_lowercase();
             if let Some(other) = body.keys().find(|other| *other < key && other.eq_ignore_ascii_case(key)) {
-                faults.add(ConfigError::twice(source, &path, other, key));
+                errors.add(ConfigError::twice(source, &path, other, key));
             }
             match schema::find(&path) {
                 _ if matches!(path.as_str(), "services" | "checks" | "service" | "check") && value.is_null() => {}
                 Found::Key(path, key) if !value.is_null() => {
-                    let Some(value) = faults.keep(normalise(source, path, key, value)) else { continue };
+                    let Some(value) = errors.collect(normalise(source, path, key, value)) else { continue };
                     let path = match path {
                         "service" => "services",
                         "check" => "checks",
@@ -99,12 +99,12 @@ impl Raw {
                 Found::Block if !value.is_null() => match parts(value) {
                     Ok(parts) => {
                         for part in parts {
-                            self.read_block(source, &path, part, faults);
+                            self.read_block(source, &path, part, errors);
                         }
                     }
-                    Err(other) => faults.add(wrong(source, &written, "a block", other)),
+                    Err(other) => errors.add(type_error(source, &written, "a block", other)),
                 },
-                Found::Unknown => faults.add(ConfigError::UnknownKey {
+                Found::Unknown => errors.add(ConfigError::UnknownKey {
                     file: source.to_string(),
                     key: written,
                     nearest: schema::nearest(&path).map(str::to_owned),
@@ -126,7 +126,7 @@ impl Raw {
     fn add(&mut self, path: String, leaf: Leaf) {
         match self.leaves.get_mut(&path) {
             Some(earlier) => {
-                lay_over(&mut earlier.value, leaf.value);
+                merge_value(&mut earlier.value, leaf.value);
                 earlier.source = leaf.source;
             }
             None => {
@@ -155,13 +155,13 @@ impl Raw {
     }
 
     /// Hashes of the values, for detecting changes at a reload.
-    pub(crate) fn prints(&self) -> Prints {
-        let print = |value: &Value| {
+    pub(crate) fn fingerprints(&self) -> Fingerprints {
+        let fingerprint = |value: &Value| {
             let mut hasher = DefaultHasher::new();
             value.to_string().hash(&mut hasher);
             hasher.finish()
         };
-        Prints(self.leaves.iter().map(|(path, leaf)| (path.clone(), print(&leaf.value))).collect())
+        Fingerprints(self.leaves.iter().map(|(path, leaf)| (path.clone(), fingerprint(&leaf.value))).collect())
     }
 
     /// The value of a setting without effect: as written, or Consul's default.
@@ -174,20 +174,20 @@ impl Raw {
     }
 }
 
-fn lay_over(earlier: &mut Value, later: Value) {
+fn merge_value(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(list), Value::Array(more)) => list.extend(more),
         (Value::Object(map), Value::Object(more)) => {
             for (key, value) in more {
                 match map.get_mut(&key) {
-                    Some(place) => lay_over(place, value),
+                    Some(slot) => merge_value(slot, value),
                     None => {
                         map.insert(key, value);
                     }
                 }
             }
         }
-        (place, later) => *place = later,
+        (slot, later) => *slot = later,
     }
 }
 
@@ -202,7 +202,7 @@ fn parts(value: &Value) -> Result<Vec<&Map<String, Value>>, &Value> {
     }
 }
 
-fn wrong(source: &Arc<str>, key: &str, want: &'static str, got: &Value) -> ConfigError {
+fn type_error(source: &Arc<str>, key: &str, want: &'static str, got: &Value) -> ConfigError {
     let got = match got {
         Value::Null => "nothing".to_owned(),
         Value::Bool(_) | Value::Number(_) => got.to_string(),
@@ -215,14 +215,14 @@ fn wrong(source: &Arc<str>, key: &str, want: &'static str, got: &Value) -> Confi
 
 /// Checks the type of a value, and converts it to its normal form.
 fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<Value, ConfigError> {
-    let refuse = |want| Err(wrong(source, path, want, value));
-    let parts_of = |want| parts(value).map_err(|other| wrong(source, path, want, other));
+    let refuse = |want| Err(type_error(source, path, want, value));
+    let parts_of = |want| parts(value).map_err(|other| type_error(source, path, want, other));
     match key.kind {
         Kind::Boolean if !value.is_boolean() => refuse("true or false"),
         Kind::Number if !value.is_number() => {
             match (key.effect, value.as_str().map(str::parse::<serde_json::Number>)) {
                 // The first release did not check the keys that it ignored.
-                (Effect::Unused(_) | Effect::Moot(_), Some(Ok(number))) => Ok(number.into()),
+                (Effect::Unused(_) | Effect::Irrelevant(_), Some(Ok(number))) => Ok(number.into()),
                 _ => refuse("a number"),
             }
         }
@@ -253,7 +253,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
         Kind::Texts => match value {
             Value::String(_) => Ok(Value::Array(vec![value.clone()])),
             Value::Array(list) => match list.iter().find(|value| !value.is_string()) {
-                Some(other) => Err(wrong(source, path, "texts in this list", other)),
+                Some(other) => Err(type_error(source, path, "texts in this list", other)),
                 None => Ok(value.clone()),
             },
             _ => refuse("a list of texts"),
@@ -264,7 +264,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
                 let text = match value {
                     Value::Null => String::new(),
                     Value::String(text) => text.clone(),
-                    _ => return Err(wrong(source, &format!("{path}.{inner}"), "a text", value)),
+                    _ => return Err(type_error(source, &format!("{path}.{inner}"), "a text", value)),
                 };
                 merged.insert(inner.clone(), text.into());
             }
@@ -272,19 +272,19 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
         }
         Kind::Blocks => Ok(parts_of("a block")?.into_iter().cloned().map(Value::Object).collect()),
         Kind::Definitions => {
-            let what = Defined::under(path);
-            let mut faults = Faults::default();
+            let what = DefinitionKind::under(path);
+            let mut errors = Errors::default();
             let mut found = Vec::new();
             for part in parts_of("a definition")? {
-                for error in definition::misspelt(what, source, path, part) {
-                    faults.add(error);
+                for error in definition::check_keys(what, source, path, part) {
+                    errors.add(error);
                 }
-                let mut definition = definition::as_sent(what, part);
+                let mut definition = definition::to_request_body(what, part);
                 definition.insert(ORIGIN.to_owned(), Value::String(source.to_string()));
                 // As a text it takes a fraction of the memory, and there may be thousands.
                 found.push(Value::String(Value::Object(definition).to_string()));
             }
-            faults.or(Value::Array(found))
+            errors.into_result(Value::Array(found))
         }
     }
 }
@@ -293,7 +293,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
 const ORIGIN: &str = "\u{0}origin";
 
 /// A definition as it is written, and its origin.
-pub(crate) fn opened(text: &str) -> (Value, String) {
+pub(crate) fn parse_definition(text: &str) -> (Value, String) {
     let mut definition: Value = serde_json::from_str(text).expect("a text that was written here");
     let origin = definition.as_object_mut().and_then(|map| map.remove(ORIGIN));
     (definition, origin.as_ref().and_then(Value::as_str).unwrap_or_default().to_owned())

@@ -1,20 +1,20 @@
 //! Turns raw settings into the resolved configuration: defaults, derived values, and validation.
 
 use super::address::{Host, HttpAddr};
-use super::definition::{self, Defined, Spec};
+use super::definition::{self, DefinitionKind, Spec};
 use super::entries::MeshBootstrap;
-use super::error::{ConfigError, Faults};
+use super::error::{ConfigError, Errors};
 use super::grpc::GrpcConfig;
-use super::raw::{Raw, opened};
+use super::raw::{Raw, parse_definition};
 use super::resolved::{
     AclConfig, Addresses, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig, LeaveConfig,
     Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
 use super::settings::Settings;
 use super::tls::{self, TlsConfig};
-use super::unix::UnixSockets;
+use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
-use super::{audit, auto_config, debug, dns, rules, ui, unbuilt};
+use super::{audit, auto_config, debug, dns, rules, ui, unsupported};
 use crate::dial;
 use crate::signing::{BadSigning, CaSettings, VAULT, provided_by};
 use lictor_base::json::Object;
@@ -38,7 +38,7 @@ const DATACENTER: &str = "dc1";
 /// A parsed definition with its origin.
 pub(crate) struct Definition<'a> {
     pub(crate) file: String,
-    /// The definition with its origin, as [`opened`] reads it.
+    /// The definition with its origin, as [`parse_definition`] reads it.
     pub(crate) text: &'a str,
     spec: Spec,
 }
@@ -99,9 +99,9 @@ impl Settings<'_> {
             https: self.port("ports.https", None)?,
             grpc: self.port("ports.grpc", None)?,
             grpc_tls: self.port("ports.grpc_tls", server.then_some(8503))?,
-            serf_lan: self.needed_port("ports.serf_lan", 8301)?,
+            serf_lan: self.required_port("ports.serf_lan", 8301)?,
             serf_wan: self.port("ports.serf_wan", Some(8302))?,
-            server: self.needed_port("ports.server", 8300)?,
+            server: self.required_port("ports.server", 8300)?,
         })
     }
 
@@ -171,7 +171,7 @@ impl Settings<'_> {
     }
 
     /// Collects every error that depends only on the files.
-    fn check_all(&self, server: bool, dev: bool, faults: &mut Faults) {
+    fn check_all(&self, server: bool, dev: bool, errors: &mut Errors) {
         let unused = &mut Vec::new();
         let found = [
             rules::data_dir(self, dev, unused).err(),
@@ -195,7 +195,7 @@ impl Settings<'_> {
             auto_config::read(self, server).err(),
         ];
         for error in found.into_iter().flatten() {
-            faults.add(error);
+            errors.add(error);
         }
     }
 
@@ -329,19 +329,19 @@ impl Settings<'_> {
     }
 
     /// The valid definitions of one kind.
-    pub(crate) fn definitions(&self, what: Defined, faults: &mut Faults) -> Vec<Definition<'_>> {
+    pub(crate) fn definitions(&self, what: DefinitionKind, errors: &mut Errors) -> Vec<Definition<'_>> {
         let path = match what {
-            Defined::Service => "services",
-            Defined::Check => "checks",
+            DefinitionKind::Service => "services",
+            DefinitionKind::Check => "checks",
         };
         let list = self.0.get(path).and_then(|leaf| leaf.value.as_array());
         let mut found = Vec::new();
         let mut numbers = BTreeMap::<String, usize>::new();
         for text in list.into_iter().flatten().filter_map(Value::as_str) {
-            let (definition, file) = opened(text);
+            let (definition, file) = parse_definition(text);
             let number = numbers.entry(file.clone()).or_default();
             *number += 1;
-            if let Some(spec) = faults.keep(Spec::read(what, &file, *number, &definition)) {
+            if let Some(spec) = errors.collect(Spec::read(what, &file, *number, &definition)) {
                 found.push(Definition { file, text, spec });
             }
         }
@@ -349,11 +349,11 @@ impl Settings<'_> {
     }
 
     /// The definitions of one kind, checked for whether this agent can run them.
-    fn runnable(&self, what: Defined, faults: &mut Faults, warnings: &mut Vec<String>) -> Vec<Definition<'_>> {
+    fn runnable(&self, what: DefinitionKind, errors: &mut Errors, warnings: &mut Vec<String>) -> Vec<Definition<'_>> {
         let scripts = self.on("enable_script_checks") || self.on("enable_local_script_checks");
-        let found = self.definitions(what, faults);
+        let found = self.definitions(what, errors);
         for Definition { file, spec, .. } in &found {
-            faults.keep(definition::runnable(what, file, spec, scripts));
+            errors.collect(definition::runnable(what, file, spec, scripts));
             warnings.extend(spec.warnings().iter().map(|warning| format!("{file}: {warning}")));
         }
         let mut files = HashMap::new();
@@ -428,13 +428,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<String>) -> Result<Resolved, ConfigError> {
     let settings = Settings(raw);
     let server = settings.on("server");
-    let mut faults = Faults::default();
-    let services = settings.runnable(Defined::Service, &mut faults, &mut warnings);
-    let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
+    let mut errors = Errors::default();
+    let services = settings.runnable(DefinitionKind::Service, &mut errors, &mut warnings);
+    let checks = settings.runnable(DefinitionKind::Check, &mut errors, &mut warnings);
     let debug_services = debug::definitions(services.iter().map(|service| service.text));
     let debug_checks = debug::definitions(checks.iter().map(|check| check.text));
-    settings.check_all(server, dev, &mut faults);
-    faults.or(())?;
+    settings.check_all(server, dev, &mut errors);
+    errors.into_result(())?;
     let (datacenter, primary_datacenter) = settings.datacenters()?;
     let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
     let (trust_domain, signing) = settings.authority()?;
@@ -513,9 +513,9 @@ fn finish(
     rules::check(settings, &resolved)?;
     let problems = MeshBootstrap::read(raw).problems;
     warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
-    unbuilt::check(settings)?;
-    warnings.extend(unbuilt::warnings(raw));
-    warnings.extend(rules::idle(settings, &resolved));
+    unsupported::check(settings)?;
+    warnings.extend(unsupported::warnings(raw));
+    warnings.extend(rules::ineffective(settings, &resolved));
     let grpc = GrpcConfig::read(settings, host, &resolved.ports, &mut warnings);
     let wan = WanConfig::read(settings, host, &resolved, &mut warnings);
     for (tag, address) in &wan.tagged_addresses {

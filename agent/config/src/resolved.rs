@@ -6,7 +6,7 @@ use super::auto_config::AutoConfig;
 use super::dns::DnsConfig;
 use super::tls::TlsConfig;
 use super::ui::UiConfig;
-use super::unix::UnixSockets;
+use super::unix_sockets::UnixSockets;
 use ipnet::IpNet;
 use lictor_base::metrics::Telemetry;
 use lictor_base::origin::Origins;

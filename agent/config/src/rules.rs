@@ -17,8 +17,8 @@ use uuid::Uuid;
 /// A datacenter's name in lower case. It consists of letters, digits, `-` and `_`.
 pub(crate) fn datacenter(settings: &Settings<'_>, path: &str) -> Result<Option<String>, ConfigError> {
     let Some(name) = settings.text(path) else { return Ok(None) };
-    let fine = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    if !fine || name.len() > 64 {
+    let is_valid = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    if !is_valid || name.len() > 64 {
         return settings.refuse(path, "may have letters, digits, - and _ only, and at most 64 of them");
     }
     Ok(Some(name.to_ascii_lowercase()))
@@ -186,25 +186,25 @@ pub(crate) fn encrypt(settings: &Settings<'_>) -> Result<Option<Key>, ConfigErro
 }
 
 /// Warnings about settings that have no effect in this configuration.
-pub(crate) fn idle(settings: &Settings<'_>, resolved: &Resolved) -> Vec<String> {
+pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<String> {
     // One configuration may be shared by all machines, so a setting for the other role is no error.
     let (other_role, keys) = match resolved.server {
         true => ("client agents", ["auto_encrypt.tls", "auto_config.enabled"]),
         false => ("servers", ["auto_encrypt.allow_tls", "auto_config.authorization.enabled"]),
     };
     let ignored = keys.into_iter().filter(|key| settings.on(key));
-    let mut idle: Vec<String> =
+    let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
     if settings.on("audit.enabled") && resolved.audit.is_empty() {
-        idle.push("audit.enabled: there is no audit log without a file: add a sink with a path".to_owned());
+        ineffective.push("audit.enabled: there is no audit log without a file: add a sink with a path".to_owned());
     }
     let given = resolved.tls.auto_encrypt.take || resolved.auto_config.introduction.is_some();
     let certified = resolved.tls.https.own.is_some() || given;
     if !resolved.addresses.https.is_empty() && !certified {
         let remedy = "set cert_file and key_file in tls.https";
-        idle.push(format!("ports.https: without a certificate no client can connect: {remedy}"));
+        ineffective.push(format!("ports.https: without a certificate no client can connect: {remedy}"));
     }
-    idle
+    ineffective
 }
 
 /// Rules that need the resolved configuration.
@@ -219,8 +219,8 @@ pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), 
         return settings.refuse("retry_interval", "must be longer than nothing");
     }
     for (name, value) in &resolved.http_config.response_headers {
-        let fine = http::HeaderName::try_from(name).is_ok() && http::HeaderValue::try_from(value).is_ok();
-        if !fine {
+        let is_valid = http::HeaderName::try_from(name).is_ok() && http::HeaderValue::try_from(value).is_ok();
+        if !is_valid {
             return settings
                 .refuse("http_config.response_headers", format!("{name:?} is not a header that can be sent"));
         }
@@ -290,8 +290,8 @@ fn ports(resolved: &Resolved) -> Result<(), ConfigError> {
     let overlap = |a: SocketAddr, b: SocketAddr| {
         a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
     };
-    for (place, (first, one)) in taken.iter().enumerate() {
-        for (second, other) in taken.iter().skip(place + 1) {
+    for (position, (first, one)) in taken.iter().enumerate() {
+        for (second, other) in taken.iter().skip(position + 1) {
             if overlap(*one, *other) && (first != second || one == other) {
                 return Err(ConfigError::PortTwice {
                     first: (*first).to_owned(),

@@ -31,7 +31,7 @@ pub(crate) enum Effect {
     /// No effect yet, unlike in Consul: any value except the default is accepted with a warning.
     Unused(&'static str),
     /// No effect, and none is missing: any value is accepted silently.
-    Moot(&'static str),
+    Irrelevant(&'static str),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,7 @@ impl Key {
 
     /// The default; null or an empty value if there is none.
     pub(crate) fn default(self) -> Value {
-        let (Works(text) | Unused(text) | Moot(text)) = self.effect;
+        let (Works(text) | Unused(text) | Irrelevant(text)) = self.effect;
         match self.kind {
             Boolean => Value::Bool(text == "true"),
             Number => text.parse::<i64>().map_or(Value::Null, Value::from),
@@ -71,7 +71,7 @@ impl Key {
     }
 }
 
-use Effect::{Moot, Unused, Works};
+use Effect::{Irrelevant, Unused, Works};
 use Kind::{Anything, Blocks, Boolean, Definitions, Duration, Number, OneOf, Text, TextMap, Texts};
 
 /// Versions of TLS.
@@ -95,7 +95,7 @@ const TABLE: &[Row] = rows! {
     "acl.down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "Policy on a client agent while no leader is reachable.";
     "acl.enable_key_list_policy" Boolean Works("false") "Requires the `list` permission for recursive reads of keys.";
     "acl.enable_token_persistence" Boolean Works("false") "Persists tokens set through the API.";
-    "acl.enable_token_replication" Boolean Moot("false") "Global tokens are always replicated.";
+    "acl.enable_token_replication" Boolean Irrelevant("false") "Global tokens are always replicated.";
     "acl.enabled" Boolean Works("false") "[Access control](access-control.md).";
     "acl.msp_disable_bootstrap" Boolean Unused("false") "Disables the bootstrap endpoint (Consul Enterprise).";
     "acl.policy_ttl" Duration Works("30s") "How long policies are cached.";
@@ -116,10 +116,10 @@ const TABLE: &[Row] = rows! {
     "acl_agent_token" Text Works("") "Old name of `acl.tokens.agent`.";
     "acl_datacenter" Text Works("") "Old way to enable access control.";
     "acl_default_policy" OneOf("allow deny") Works("allow") "Old name of `acl.default_policy`.";
-    "acl_disabled_ttl" Duration Moot("0s") "Old name of `acl.disabled_ttl`.";
+    "acl_disabled_ttl" Duration Irrelevant("0s") "Old name of `acl.disabled_ttl`.";
     "acl_down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "Old name of `acl.down_policy`.";
     "acl_enable_key_list_policy" Boolean Works("false") "Old name of `acl.enable_key_list_policy`.";
-    "acl_enforce_version_8" Boolean Moot("true") "Access control of old releases.";
+    "acl_enforce_version_8" Boolean Irrelevant("true") "Access control of old releases.";
     "acl_master_token" Text Works("") "Old name of `acl.tokens.initial_management`.";
     "acl_replication_token" Text Works("") "Old name of `acl.tokens.replication`.";
     "acl_token" Text Works("") "Old name of `acl.tokens.default`.";
@@ -136,14 +136,14 @@ const TABLE: &[Row] = rows! {
     "advertise_addr_wan_ipv4" Text Works("") "The node's tagged address `wan_ipv4`.";
     "advertise_addr_wan_ipv6" Text Works("") "The node's tagged address `wan_ipv6`.";
     "advertise_reconnect_timeout" Duration Unused("0s") "How long other members retain this agent after it fails.";
-    "ae_interval" Duration Moot("1m") "Anti-entropy interval.";
+    "ae_interval" Duration Irrelevant("1m") "Anti-entropy interval.";
     "alt_domain" Text Works("") "A second domain for DNS.";
     "audit.enabled" Boolean Works("false") "[Audit log](security.md#audit-log): one line per request.";
     "audit.rpc_enabled" Boolean Unused("false") "Audit log of RPC (Consul Enterprise).";
     "audit.sink" Anything Works("") "Audit log files, one named block each.";
     "audit.sinks" Anything Works("") "As `audit.sink`.";
     "auto_config.authorization.enabled" Boolean Works("false") "Servers configure client agents.";
-    "auto_config.authorization.static.allow_reuse" Boolean Moot("false") "Allows reuse of an intro token; lictor always does, except for invitations.";
+    "auto_config.authorization.static.allow_reuse" Boolean Irrelevant("false") "Allows reuse of an intro token; lictor always does, except for invitations.";
     "auto_config.authorization.static.bound_audiences" Texts Works("") "Accepted JWT audiences.";
     "auto_config.authorization.static.bound_issuer" Text Works("") "Required JWT issuer.";
     "auto_config.authorization.static.claim_assertions" Texts Works("") "Conditions on JWT claims.";
@@ -170,27 +170,27 @@ const TABLE: &[Row] = rows! {
     "auto_encrypt.tls" Boolean Works("false") "A client agent gets its certificate from servers.";
     "auto_reload_config" Boolean Works("false") "Reloads when a configuration file or a TLS file changes.";
     "autopilot.cleanup_dead_servers" Boolean Works("true") "[Removes failed servers](operations.md#remove-a-server), and lets new ones replace them.";
-    "autopilot.disable_upgrade_migration" Boolean Moot("false") "Upgrade migration (Consul Enterprise). Shown only.";
+    "autopilot.disable_upgrade_migration" Boolean Irrelevant("false") "Upgrade migration (Consul Enterprise). Shown only.";
     "autopilot.last_contact_threshold" Duration Works("200ms") "A server without leader contact for this long is unhealthy.";
     "autopilot.max_trailing_logs" Number Works("250") "A server that is this many log entries behind is unhealthy.";
     "autopilot.min_quorum" Number Works("0") "Number of servers below which none is removed automatically.";
-    "autopilot.redundancy_zone_tag" Text Moot("") "Redundancy zones (Consul Enterprise). Shown only.";
+    "autopilot.redundancy_zone_tag" Text Irrelevant("") "Redundancy zones (Consul Enterprise). Shown only.";
     "autopilot.server_stabilization_time" Duration Works("10s") "How long a new server must be healthy before it votes.";
-    "autopilot.upgrade_version_tag" Text Moot("") "Upgrade migration (Consul Enterprise). Shown only.";
+    "autopilot.upgrade_version_tag" Text Irrelevant("") "Upgrade migration (Consul Enterprise). Shown only.";
     "bind_addr" Text Works("0.0.0.0") "Address for gossip and server RPC.";
     "bootstrap" Boolean Works("false") "The server forms a cluster alone.";
     "bootstrap_expect" Number Works("0") "Number of servers that form the first cluster together: [first servers](operations.md#first-servers).";
-    "build_date" Text Moot("") "Build information.";
+    "build_date" Text Irrelevant("") "Build information.";
     "ca_file" Text Works("") "Old name of `tls.defaults.ca_file`.";
     "ca_path" Text Works("") "Old name of `tls.defaults.ca_path`.";
     "cache.entry_fetch_max_burst" Number Unused("2") "Burst of requests for one cached entry.";
     "cache.entry_fetch_rate" Number Unused("") "Rate of requests for one cached entry.";
     "cert_file" Text Works("") "Old name of `tls.defaults.cert_file`.";
     "check" Definitions Works("") "A check of the node: [checks](health.md#checks).";
-    "check_deregister_interval_min" Duration Moot("1m") "Minimum `deregister_critical_service_after`.";
+    "check_deregister_interval_min" Duration Irrelevant("1m") "Minimum `deregister_critical_service_after`.";
     "check_flap_half_life" Duration Works("0s") "Half-life for damping [flapping checks](health.md#flapping-checks), which keep their worst status until stable; 0 disables it.";
     "check_output_max_size" Number Works("4096") "Maximum check output, in bytes.";
-    "check_reap_interval" Duration Moot("30s") "Interval between scans for services to deregister.";
+    "check_reap_interval" Duration Irrelevant("30s") "Interval between scans for services to deregister.";
     "check_update_interval" Duration Works("5m") "Maximum delay before an output-only change is synced to the catalog; at most 10 s for a failing check.";
     "checks" Definitions Works("") "Several checks.";
     "client_addr" Text Works("127.0.0.1") "Addresses for HTTP and DNS, separated by spaces. `0.0.0.0` is IPv4 only, and `::` both families.";
@@ -201,34 +201,34 @@ const TABLE: &[Row] = rows! {
     "connect.enable_mesh_gateway_wan_federation" Boolean Unused("false") "Connects datacenters through gateways.";
     "connect.enable_serverless_plugin" Boolean Unused("false") "Mesh for AWS Lambda.";
     "connect.enabled" Boolean Works("true") "Serves roots and signs certificates for services.";
-    "connect.test_ca_leaf_root_change_spread" Duration Moot("0s") "For tests of Consul.";
+    "connect.test_ca_leaf_root_change_spread" Duration Irrelevant("0s") "For tests of Consul.";
     "consensus" OneOf("raft paxos") Works("raft") "[Consensus engine](consensus.md), fixed at bootstrap.";
-    "consul.coordinate.update_batch_size" Number Moot("128") "Coordinates in one write.";
-    "consul.coordinate.update_max_batches" Number Moot("5") "Writes of coordinates in one period.";
-    "consul.coordinate.update_period" Duration Moot("5s") "Interval between coordinate writes.";
-    "consul.raft.election_timeout" Duration Moot("1s") "Timing of elections; see `performance.raft_multiplier`.";
-    "consul.raft.heartbeat_timeout" Duration Moot("1s") "Timing of elections; see `performance.raft_multiplier`.";
-    "consul.raft.leader_lease_timeout" Duration Moot("500ms") "Timing of elections; see `performance.raft_multiplier`.";
-    "consul.server.health_interval" Duration Moot("2s") "Interval between server health checks.";
+    "consul.coordinate.update_batch_size" Number Irrelevant("128") "Coordinates in one write.";
+    "consul.coordinate.update_max_batches" Number Irrelevant("5") "Writes of coordinates in one period.";
+    "consul.coordinate.update_period" Duration Irrelevant("5s") "Interval between coordinate writes.";
+    "consul.raft.election_timeout" Duration Irrelevant("1s") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.raft.heartbeat_timeout" Duration Irrelevant("1s") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.raft.leader_lease_timeout" Duration Irrelevant("500ms") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.server.health_interval" Duration Irrelevant("2s") "Interval between server health checks.";
     "data_dir" Text Works("") "[Directory](operations.md#data-directory) for persistent state. Required, except with `-dev` or `default_data_dir`.";
     "datacenter" Text Works("dc1") "Name of the datacenter: letters, digits, `-` and `_`.";
     "default_data_dir" Text Works("") "The `data_dir` if no file or flag sets that. The package and the image set it to `/var/lib/lictor`.";
     "default_intention_policy" Text Works("") "`allow` or `deny`, for connections that no intention matches. By default `acl.default_policy` decides.";
     "default_query_time" Duration Works("5m") "Default `wait` of a blocking query.";
-    "disable_anonymous_signature" Boolean Moot("false") "Anonymises the update check.";
+    "disable_anonymous_signature" Boolean Irrelevant("false") "Anonymises the update check.";
     "disable_coordinates" Boolean Works("false") "Disables network coordinates.";
     "disable_host_node_id" Boolean Unused("true") "Generates a random node ID instead of deriving it from the host.";
     "disable_http_unprintable_char_filter" Boolean Works("false") "Allows unprintable characters in paths of HTTP requests.";
     "disable_keyring_file" Boolean Works("false") "Does not [persist gossip keys](security.md#encrypt-gossip) in the data directory.";
-    "disable_kv_key_validation" Boolean Moot("false") "Allows keys that are hard to type; lictor always allows them.";
+    "disable_kv_key_validation" Boolean Irrelevant("false") "Allows keys that are hard to type; lictor always allows them.";
     "disable_remote_exec" Boolean Unused("true") "Disables `consul exec`.";
-    "disable_update_check" Boolean Moot("false") "Disables the update check.";
+    "disable_update_check" Boolean Irrelevant("false") "Disables the update check.";
     "discard_check_output" Boolean Works("false") "Omits check output from the catalog.";
     "discovery_max_stale" Duration Works("0s") "Makes default reads of `/v1/catalog` and `/v1/health` stale, up to this age.";
     "dns_config.a_record_limit" Number Works("0") "Maximum number of A and AAAA records per response; 0 is no limit.";
     "dns_config.adaptive_ttl" Boolean Works("false") "Caps a service's [TTL](dns.md#ttl) at the time since its last change. Not in Consul.";
     "dns_config.allow_stale" Boolean Works("true") "Allows DNS responses from stale data: [without servers](dns.md#without-servers).";
-    "dns_config.cache_max_age" Duration Moot("0s") "Maximum cache age. Client agents always use [their cache](dns.md#without-servers).";
+    "dns_config.cache_max_age" Duration Irrelevant("0s") "Maximum cache age. Client agents always use [their cache](dns.md#without-servers).";
     "dns_config.client_rate" Number Works("0") "UDP responses per second per [client network](dns.md#rate-limiting); 0 is no limit. Not in Consul.";
     "dns_config.disable_compression" Boolean Works("false") "Sends names uncompressed.";
     "dns_config.enable_additional_node_meta_txt" Boolean Works("true") "Adds the node's metadata as TXT records.";
@@ -247,9 +247,9 @@ const TABLE: &[Row] = rows! {
     "dns_config.soa.retry" Number Works("600") "Field of the SOA record, in seconds.";
     "dns_config.udp_answer_limit" Number Works("3") "Maximum number of records for UDP clients without EDNS.";
     "dns_config.unhealthy" TextMap Works("") "Response for services [without a healthy instance](dns.md#response-codes), by name or prefix: `nxdomain`, `nodata` or `all`. Not in Consul.";
-    "dns_config.use_cache" Boolean Moot("false") "Serves DNS from the cache, as client agents [always do](dns.md#without-servers).";
+    "dns_config.use_cache" Boolean Irrelevant("false") "Serves DNS from the cache, as client agents [always do](dns.md#without-servers).";
     "domain" Text Works("consul.") "Domain for DNS.";
-    "enable_acl_replication" Boolean Moot("false") "Old name of `acl.enable_token_replication`.";
+    "enable_acl_replication" Boolean Irrelevant("false") "Old name of `acl.enable_token_replication`.";
     "enable_agent_tls_for_checks" Boolean Works("false") "TLS checks present the agent's certificate, and trust its CAs instead of the system's.";
     "enable_central_service_config" Boolean Works("true") "Merges `proxy-defaults` and `service-defaults` into the proxies of this agent.";
     "enable_debug" Boolean Unused("false") "Profiling endpoints.";
@@ -259,7 +259,7 @@ const TABLE: &[Row] = rows! {
     "encrypt" Text Works("") "[Gossip key](security.md#encrypt-gossip): 16, 24 or 32 bytes in base64.";
     "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](security.md#encrypt-gossip-in-a-running-cluster).";
     "encrypt_verify_outgoing" Boolean Works("true") "Encrypts outgoing gossip. Off in the first step of a move to encryption.";
-    "experiments" Texts Moot("") "Experimental features.";
+    "experiments" Texts Irrelevant("") "Experimental features.";
     "gossip_lan.gossip_interval" Duration Unused("200ms") "Interval between gossip messages.";
     "gossip_lan.gossip_nodes" Number Unused("3") "Members that get each gossip message.";
     "gossip_lan.probe_interval" Duration Unused("1s") "Interval between probes.";
@@ -311,7 +311,7 @@ const TABLE: &[Row] = rows! {
     "node_name" Text Works("") "Name of the node. Defaults to the host name.";
     "non_voting_server" Boolean Unused("false") "Old name of `read_replica`.";
     "partition" Text Unused("") "Partition of the agent (Consul Enterprise).";
-    "partition_config" Anything Moot("") "Partitions (Consul Enterprise).";
+    "partition_config" Anything Irrelevant("") "Partitions (Consul Enterprise).";
     "peering.enabled" Boolean Unused("true") "Peering with other clusters.";
     "performance.enable_xds_load_balancing" Boolean Unused("true") "Spreads proxies over the servers.";
     "performance.grpc_keepalive_interval" Duration Works("30s") "Interval between pings on a gRPC connection.";
@@ -337,8 +337,8 @@ const TABLE: &[Row] = rows! {
     "primary_datacenter" Text Works("") "Datacenter that owns ACLs, config entries and the CA; by default the agent's own. See [Datacenters](datacenters.md).";
     "primary_gateways" Texts Unused("") "Gateways of the primary datacenter.";
     "primary_gateways_interval" Duration Unused("30s") "Interval between attempts to reach them.";
-    "protocol" Number Moot("2") "Version of Consul's gossip protocol.";
-    "protocol_version" Text Moot("") "Version of Consul's gossip protocol.";
+    "protocol" Number Irrelevant("2") "Version of Consul's gossip protocol.";
+    "protocol_version" Text Irrelevant("") "Version of Consul's gossip protocol.";
     "raft_boltdb.nofreelistsync" Boolean Unused("false") "Option of Consul's log store.";
     "raft_logstore.backend" Text Unused("default") "Consul's log store.";
     "raft_logstore.boltdb.no_freelist_sync" Boolean Unused("false") "Option of Consul's log store.";
@@ -347,7 +347,7 @@ const TABLE: &[Row] = rows! {
     "raft_logstore.verification.interval" Duration Unused("0s") "Option of Consul's log store.";
     "raft_logstore.wal.segment_size_mb" Number Unused("64") "Option of Consul's log store.";
     "raft_prevote_disabled" Boolean Unused("false") "Disables pre-vote.";
-    "raft_protocol" Number Moot("3") "Version of Consul's Raft protocol.";
+    "raft_protocol" Number Irrelevant("3") "Version of Consul's Raft protocol.";
     "raft_snapshot_interval" Duration Unused("30s") "Interval between snapshot checks.";
     "raft_snapshot_threshold" Number Unused("16384") "Log entries before a snapshot. lictor takes one after 32 MiB of log.";
     "raft_trailing_logs" Number Works("10240") "Log entries retained after a snapshot for lagging servers, at most 16 MiB. More are kept for one that receives a snapshot.";
@@ -363,11 +363,11 @@ const TABLE: &[Row] = rows! {
     "retry_join_wan" Texts Works("") "Servers of other datacenters to join, written as in `retry_join`.";
     "retry_max" Number Works("0") "Number of retry intervals after which an agent that has never joined stops; 0 is no limit.";
     "retry_max_wan" Number Works("0") "Number of retry intervals after which a server that has never joined the WAN continues alone; 0 is no limit.";
-    "revision" Text Moot("") "Build information.";
+    "revision" Text Irrelevant("") "Build information.";
     "rpc.enable_streaming" Boolean Unused("true") "Streaming from servers to agents.";
     "segment" Text Unused("") "Network segment (Consul Enterprise). A value is refused.";
-    "segment_limit" Number Moot("64") "Network segments (Consul Enterprise).";
-    "segment_name_limit" Number Moot("64") "Network segments (Consul Enterprise).";
+    "segment_limit" Number Irrelevant("64") "Network segments (Consul Enterprise).";
+    "segment_name_limit" Number Irrelevant("64") "Network segments (Consul Enterprise).";
     "segments" Anything Unused("") "Network segments (Consul Enterprise). A value is refused.";
     "serf_lan" Text Works("") "Address for gossip, instead of `bind_addr`.";
     "serf_lan_allowed_cidrs" Texts Works("") "Networks that members may come from; all if empty.";
@@ -381,11 +381,11 @@ const TABLE: &[Row] = rows! {
     "session_ttl_exact" Boolean Works("false") "Sessions expire after their TTL, not after up to twice as long.";
     "session_ttl_min" Duration Works("10s") "Minimum session TTL.";
     "skip_leave_on_interrupt" Boolean Works("false") "Stops on SIGINT without leaving the cluster. Servers: `true`.";
-    "snapshot_agent" Anything Moot("") "Read by [`lictor snapshot agent`](backup.md#scheduled-backups) only.";
+    "snapshot_agent" Anything Irrelevant("") "Read by [`lictor snapshot agent`](backup.md#scheduled-backups) only.";
     "start_join" Texts Works("") "As `retry_join`.";
     "start_join_wan" Texts Works("") "As `retry_join_wan`.";
-    "sync_coordinate_interval_min" Duration Moot("15s") "Minimum interval between a node's coordinate updates.";
-    "sync_coordinate_rate_target" Number Moot("64") "Updates of coordinates per second in the whole cluster.";
+    "sync_coordinate_interval_min" Duration Irrelevant("15s") "Minimum interval between a node's coordinate updates.";
+    "sync_coordinate_rate_target" Number Irrelevant("64") "Updates of coordinates per second in the whole cluster.";
     "syslog_facility" Text Works("LOCAL0") "Facility for syslog.";
     "tagged_addresses" TextMap Works("") "More addresses of the node, by name: `lan`, `lan_ipv4`, `wan` and others.";
     "telemetry.circonus_api_app" Text Unused("") "Metrics for Circonus.";
@@ -401,10 +401,10 @@ const TABLE: &[Row] = rows! {
     "telemetry.circonus_check_tags" Text Unused("") "Metrics for Circonus.";
     "telemetry.circonus_submission_interval" Duration Unused("10s") "Metrics for Circonus.";
     "telemetry.circonus_submission_url" Text Unused("") "Metrics for Circonus.";
-    "telemetry.disable_compat_1.9" Boolean Moot("false") "Metrics under names of old releases.";
+    "telemetry.disable_compat_1.9" Boolean Irrelevant("false") "Metrics under names of old releases.";
     "telemetry.disable_hostname" Boolean Works("false") "Omits the host name from gauge names.";
     "telemetry.disable_per_tenancy_usage_metrics" Boolean Unused("false") "Usage metrics by namespace.";
-    "telemetry.disable_service_metrics" Boolean Moot("false") "Metrics of single services.";
+    "telemetry.disable_service_metrics" Boolean Irrelevant("false") "Metrics of single services.";
     "telemetry.dogstatsd_addr" Text Works("") "Sends metrics to DogStatsD, with labels as tags.";
     "telemetry.dogstatsd_tags" Texts Works("") "Tags for every DogStatsD metric, such as `env:prod`.";
     "telemetry.enable_host_metrics" Boolean Unused("false") "Metrics of the machine.";
@@ -412,7 +412,7 @@ const TABLE: &[Row] = rows! {
     "telemetry.metrics_prefix" Text Works("consul") "Prefix of metric names.";
     "telemetry.prefix_filter" Texts Works("") "`+prefix` shows and `-prefix` hides metrics; the longest match applies.";
     "telemetry.prometheus_retention_time" Duration Works("0s") "Any value above 0 enables the [Prometheus format](monitoring.md#prometheus).";
-    "telemetry.retry_failed_connection" Boolean Moot("false") "lictor always retries.";
+    "telemetry.retry_failed_connection" Boolean Irrelevant("false") "lictor always retries.";
     "telemetry.statsd_address" Text Works("") "Sends metrics to [statsd](monitoring.md#statsd) at this `host:port`.";
     "telemetry.statsite_address" Text Works("") "Sends metrics to statsite, over TCP.";
     "tls.defaults.ca_file" Text Works("") "CA certificate.";
@@ -431,7 +431,7 @@ const TABLE: &[Row] = rows! {
     "tls.grpc.key_file" Text Works("") "As in `tls.defaults`, for gRPC.";
     "tls.grpc.tls_cipher_suites" Text Works("") "As in `tls.defaults`, for gRPC.";
     "tls.grpc.tls_min_version" OneOf(VERSIONS) Works("") "As in `tls.defaults`, for gRPC.";
-    "tls.grpc.use_auto_cert" Boolean Moot("false") "gRPC always uses the certificate from `auto_encrypt` if it has no other.";
+    "tls.grpc.use_auto_cert" Boolean Irrelevant("false") "gRPC always uses the certificate from `auto_encrypt` if it has no other.";
     "tls.grpc.verify_incoming" Boolean Works("false") "As in `tls.defaults`, for gRPC.";
     "tls.grpc.verify_outgoing" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
     "tls.grpc.verify_server_hostname" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
@@ -457,7 +457,7 @@ const TABLE: &[Row] = rows! {
     "tls.internal_rpc.verify_server_hostname" Boolean Works("false") "As in `tls.defaults`, for server RPC.";
     "tls_cipher_suites" Text Works("") "Old name of `tls.defaults.tls_cipher_suites`.";
     "tls_min_version" OneOf("TLS_AUTO TLSv1_0 TLSv1_1 TLSv1_2 TLSv1_3 tls10 tls11 tls12 tls13") Works("") "Old name of `tls.defaults.tls_min_version`.";
-    "tls_prefer_server_cipher_suites" Boolean Moot("false") "Order of ciphers in old releases.";
+    "tls_prefer_server_cipher_suites" Boolean Irrelevant("false") "Order of ciphers in old releases.";
     "translate_wan_addrs" Boolean Works("false") "Shows nodes and services of other datacenters with their WAN addresses.";
     "ui" Boolean Works("false") "Old name of `ui_config.enabled`.";
     "ui_config.content_path" Text Works("/ui/") "Path of the [web UI](web-page.md).";
@@ -483,9 +483,9 @@ const TABLE: &[Row] = rows! {
     "verify_incoming_rpc" Boolean Works("false") "Old name of `tls.internal_rpc.verify_incoming`.";
     "verify_outgoing" Boolean Works("false") "Old name of `tls.defaults.verify_outgoing`.";
     "verify_server_hostname" Boolean Works("false") "Old name of `tls.internal_rpc.verify_server_hostname`.";
-    "version" Text Moot("") "Build information.";
-    "version_metadata" Text Moot("") "Build information.";
-    "version_prerelease" Text Moot("") "Build information.";
+    "version" Text Irrelevant("") "Build information.";
+    "version_metadata" Text Irrelevant("") "Build information.";
+    "version_prerelease" Text Irrelevant("") "Build information.";
     "watches" Blocks Works("") "Handlers invoked on changes: [watches](#watches).";
     "xds.update_max_per_second" Number Unused("250") "Updates of proxies per second.";
 };
@@ -588,7 +588,7 @@ mod tests {
     #[test]
     fn a_default_is_of_its_keys_kind() {
         for &(path, kind, effect, _) in TABLE {
-            let (Works(text) | Unused(text) | Moot(text)) = effect;
+            let (Works(text) | Unused(text) | Irrelevant(text)) = effect;
             if text.is_empty() {
                 continue;
             }
@@ -646,7 +646,7 @@ mod tests {
                 Definitions | Blocks => "blocks".to_owned(),
                 Anything => "block".to_owned(),
             };
-            let (Works(default) | Unused(default) | Moot(default)) = effect;
+            let (Works(default) | Unused(default) | Irrelevant(default)) = effect;
             let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
             format!("| `{path}` | {kind} | {default} | {text} |\n")
         };
@@ -658,7 +658,7 @@ mod tests {
         let section = |effect| match effect {
             Works(_) => 0,
             Unused(_) => 1,
-            Moot(_) => 2,
+            Irrelevant(_) => 2,
         };
         let mut out = String::new();
         for (place, heading) in headings.iter().enumerate() {

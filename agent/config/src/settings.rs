@@ -80,7 +80,7 @@ impl Settings<'_> {
         }
     }
 
-    pub(super) fn needed_port(&self, path: &str, default: u16) -> Result<u16, ConfigError> {
+    pub(super) fn required_port(&self, path: &str, default: u16) -> Result<u16, ConfigError> {
         match self.port(path, Some(default))? {
             Some(port) => Ok(port),
             None => self.refuse(path, "cannot be switched off; give a port from 1 to 65535"),

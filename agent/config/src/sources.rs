@@ -2,9 +2,9 @@
 
 use super::address::Host;
 use super::entries::MeshBootstrap;
-use super::error::{ConfigError, Faults};
+use super::error::{ConfigError, Errors};
 use super::flags::AgentArgs;
-use super::raw::{Packed, Prints, Raw};
+use super::raw::{Fingerprints, Packed, Raw};
 use super::resolved::Resolved;
 use super::settings::Settings;
 use super::wan::WanConfig;
@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 pub struct Sources {
     args: AgentArgs,
     files: BTreeMap<String, Packed>,
-    merged: Prints,
+    merged: Fingerprints,
     /// The settings as they were at the start.
-    started: Prints,
+    started: Fingerprints,
     mesh: MeshBootstrap,
     wan: WanConfig,
     detects_address: bool,
@@ -34,7 +34,7 @@ pub struct Reread {
     /// Settings that need a restart, as they differ from those at the start.
     pub restart: Vec<String>,
     files: BTreeMap<String, Packed>,
-    merged: Prints,
+    merged: Fingerprints,
     options: Options,
 }
 
@@ -48,7 +48,7 @@ impl Sources {
     /// # Errors
     /// As [`super::load`].
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
-        let (files, merged, config) = super::read(&args, host).map_err(ConfigError::placed)?;
+        let (files, merged, config) = super::read(&args, host).map_err(ConfigError::with_position)?;
         let wan = WanConfig::read(&Settings(&merged), host, &config, &mut Vec::new());
         let options = Options::read(&Settings(&merged), host, &config);
         let is_given =
@@ -56,7 +56,7 @@ impl Sources {
         let detects_address =
             !["bind_addr", "advertise_addr", "advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().any(is_given);
         let mesh = MeshBootstrap::read(&merged);
-        let merged = merged.prints();
+        let merged = merged.fingerprints();
         Ok((
             Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options, detects_address },
             config,
@@ -119,20 +119,20 @@ impl Sources {
             match (read, self.files.get(&name)) {
                 (Ok(raw), _) => files.push((name, raw)),
                 (Err(error), Some(last)) => {
-                    files.push((name, last.open()));
-                    refused.push(error.placed());
+                    files.push((name, last.unpack()));
+                    refused.push(error.with_position());
                 }
-                (Err(error), None) if given => return Err(error.placed()),
-                (Err(error), None) => refused.push(error.placed()),
+                (Err(error), None) if given => return Err(error.with_position()),
+                (Err(error), None) => refused.push(error.with_position()),
             }
         }
         loop {
-            let mut told = warnings.clone();
-            let merged = merge(&self.args, &files, Faults::default(), &mut told)?;
-            let error = match resolved(&self.args, &merged, host, told) {
+            let mut all_warnings = warnings.clone();
+            let merged = merge(&self.args, &files, Errors::default(), &mut all_warnings)?;
+            let error = match resolved(&self.args, &merged, host, all_warnings) {
                 Ok(config) => {
                     let options = Options::read(&Settings(&merged), host, &config);
-                    let merged = merged.prints();
+                    let merged = merged.fingerprints();
                     let applied = self.merged.changed(&merged).filter(|path| schema::is_live(path)).collect();
                     let restart = self.started.changed(&merged).filter(|path| !schema::is_live(path)).collect();
                     let files = packed(files);
@@ -140,22 +140,22 @@ impl Sources {
                 }
                 Err(error) => error,
             };
-            if !self.set_aside(&error, &mut files) {
-                return Err(error.placed());
+            if !self.revert_files(&error, &mut files) {
+                return Err(error.with_position());
             }
-            refused.push(error.placed());
+            refused.push(error.with_position());
         }
     }
 
     /// Replaces the content of the files that an error names by their last good one. `false` if that changes nothing.
-    fn set_aside(&self, error: &ConfigError, files: &mut Vec<(String, Raw)>) -> bool {
+    fn revert_files(&self, error: &ConfigError, files: &mut Vec<(String, Raw)>) -> bool {
         let mut changed = false;
         files.retain_mut(|(name, raw)| {
             if !error.names(name) {
                 return true;
             }
             match self.files.get(name) {
-                Some(last) if *last != raw.packed() => *raw = last.open(),
+                Some(last) if *last != raw.packed() => *raw = last.unpack(),
                 Some(_) => return true,
                 None => {
                     changed = true;

@@ -36,9 +36,9 @@ enum Token<'a> {
 /// What is wrong with the template, or missing on this machine.
 pub(super) fn evaluate(host: &Host, template: &str) -> Result<String, String> {
     let tokens = tokens(template)?;
-    let mut reader = Reader { host, tokens: &tokens };
-    let value = reader.pipeline(0)?;
-    if !reader.tokens.is_empty() {
+    let mut evaluator = Evaluator { host, tokens: &tokens };
+    let value = evaluator.pipeline(0)?;
+    if !evaluator.tokens.is_empty() {
         return Err("the template closes a parenthesis that it did not open".to_owned());
     }
     match value {
@@ -92,12 +92,12 @@ fn quoted(rest: &str) -> Result<(Token<'static>, usize), String> {
     Err(format!("the text {rest} in the template has no end"))
 }
 
-struct Reader<'a> {
+struct Evaluator<'a> {
     host: &'a Host,
     tokens: &'a [Token<'a>],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Evaluator<'a> {
     fn next(&mut self) -> Option<&'a Token<'a>> {
         let (first, rest) = self.tokens.split_first()?;
         self.tokens = rest;
@@ -218,7 +218,7 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Strin
             List(list)
         }
         ("math", [Text(operation), Text(value), List(list)]) => {
-            List(list.iter().map(|one| calculated(one, operation, value)).collect::<Result<_, _>>()?)
+            List(list.iter().map(|one| apply_math(one, operation, value)).collect::<Result<_, _>>()?)
         }
         _ if FUNCTIONS.contains(&function) => return Err(format!("{function} in a template takes other arguments")),
         _ => {
@@ -455,7 +455,7 @@ fn attribute(one: &Interface, name: &str) -> Result<String, String> {
     })
 }
 
-fn calculated(one: &Interface, operation: &str, value: &str) -> Result<Interface, String> {
+fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface, String> {
     let ip = one.ip();
     let network = one.network;
     let hosts = host_bits(network, network.prefix_len());

@@ -202,10 +202,10 @@ fn definitions_gather_from_all_spellings() {
     "#;
     let mut warnings = Vec::new();
     let args = fragments(&[text, "service { name = \"d\" }"]);
-    let raw = merge(&args, &[], Faults::default(), &mut warnings).expect("merged");
+    let raw = merge(&args, &[], Errors::default(), &mut warnings).expect("merged");
     let list = |path: &str| -> Value {
         let list = raw.get(path).expect("there").value.as_array().expect("a list");
-        list.iter().map(|definition| raw::opened(definition.as_str().expect("a text")).0).collect()
+        list.iter().map(|definition| raw::parse_definition(definition.as_str().expect("a text")).0).collect()
     };
     let expected = json!([{"name": "a", "checks": [{"ttl": "1s"}, {"ttl": "2s"}]}, {"name": "b"},
                           {"name": "c", "checks": [{"ttl": "3s"}]}, {"name": "d"}]);

@@ -89,8 +89,8 @@ impl Stanza<'_> {
     fn path(&self, key: &str) -> String {
         let own = format!("tls.{}.{key}", self.name);
         let old = (key == "verify_incoming").then(|| self.old_verify.to_owned());
-        let mut places = std::iter::once(own.clone()).chain(old).chain([format!("tls.defaults.{key}"), key.to_owned()]);
-        places.find(|path| self.settings.0.get(path).is_some_and(|leaf| !leaf.value.is_null())).unwrap_or(own)
+        let mut paths = std::iter::once(own.clone()).chain(old).chain([format!("tls.defaults.{key}"), key.to_owned()]);
+        paths.find(|path| self.settings.0.get(path).is_some_and(|leaf| !leaf.value.is_null())).unwrap_or(own)
     }
 
     fn file(&self, key: &str) -> Option<PathBuf> {
@@ -126,9 +126,9 @@ impl Stanza<'_> {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
             (certificate, _) => {
-                let [given, lacking] =
+                let [given, missing] =
                     if certificate.is_some() { ["cert_file", "key_file"] } else { ["key_file", "cert_file"] };
-                warnings.push(format!("{}: counts for nothing without {lacking}", self.path(given)));
+                warnings.push(format!("{}: counts for nothing without {missing}", self.path(given)));
                 None
             }
         };
@@ -144,10 +144,10 @@ impl Stanza<'_> {
 
     /// Names a setting that these ports need and lack. `certified` is whether the agent gets its certificate from
     /// servers.
-    fn lacks(&self, face: &TlsFace, certified: bool) -> Option<String> {
-        let problem = match face {
+    fn missing_setting(&self, port: &TlsFace, certified: bool) -> Option<String> {
+        let problem = match port {
             TlsFace { verify_incoming: false, .. } => return None,
-            face if !face.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
+            port if !port.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
             TlsFace { own: None, .. } if !certified => {
                 "needs a certificate of the agent's own: cert_file and key_file, or auto_encrypt"
             }
@@ -186,15 +186,15 @@ pub(super) fn read(
         }
     }
     let auto_encrypt = auto_encrypt(settings, server)?;
-    let face = |name, old_verify| Stanza { settings, name, old_verify };
-    let mut told = Vec::new();
-    let https = face("https", "verify_incoming_https");
-    let rpc = face("internal_rpc", "verify_incoming_rpc");
+    let port = |name, old_verify| Stanza { settings, name, old_verify };
+    let mut new_warnings = Vec::new();
+    let https = port("https", "verify_incoming_https");
+    let rpc = port("internal_rpc", "verify_incoming_rpc");
     let named = rpc.on("verify_server_hostname");
     let certified = auto_encrypt.take || (!server && settings.on("auto_config.enabled"));
     let mut config = TlsConfig {
-        https: https.read(&mut told)?,
-        rpc: rpc.read(&mut told)?,
+        https: https.read(&mut new_warnings)?,
+        rpc: rpc.read(&mut new_warnings)?,
         verify_outgoing: rpc.on("verify_outgoing") || named,
         server_name: named.then_some(server_name),
         auto_encrypt,
@@ -206,11 +206,11 @@ pub(super) fn read(
     } else if config.auto_encrypt.take && !config.rpc.has_authorities() {
         Some("auto_encrypt.tls: verifying servers needs a CA: name it with ca_file or ca_path".to_owned())
     } else {
-        rpc.lacks(&config.rpc, certified).or_else(|| https.lacks(&config.https, certified))
+        rpc.missing_setting(&config.rpc, certified).or_else(|| https.missing_setting(&config.https, certified))
     };
-    told.extend(config.incomplete.as_ref().map(|lacking| format!("no agent starts with it: {lacking}")));
+    new_warnings.extend(config.incomplete.as_ref().map(|missing| format!("no agent starts with it: {missing}")));
     // A mistake in `tls.defaults` is found once for each kind of port, but reported only once.
-    for warning in told {
+    for warning in new_warnings {
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }

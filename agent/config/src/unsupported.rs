@@ -14,17 +14,17 @@ use std::sync::Arc;
 pub(crate) fn warnings(raw: &Raw) -> Vec<String> {
     let mut sources: BTreeMap<&Arc<str>, Vec<&str>> = BTreeMap::new();
     for (path, leaf) in raw.iter() {
-        if &*leaf.source != super::DEV_SOURCE && is_missed(path, &leaf.value) {
+        if &*leaf.source != super::DEV_SOURCE && would_have_effect(path, &leaf.value) {
             sources.entry(&leaf.source).or_default().push(path);
         }
     }
-    let told =
+    let warning =
         |(source, paths): (&Arc<str>, Vec<&str>)| format!("{source}: without effect so far: {}", paths.join(", "));
-    sources.into_iter().map(told).collect()
+    sources.into_iter().map(warning).collect()
 }
 
 /// Whether the value asks for something that lictor does not do anyway.
-fn is_missed(path: &str, value: &Value) -> bool {
+fn would_have_effect(path: &str, value: &Value) -> bool {
     let Found::Key(_, key) = schema::find(path) else { return false };
     let Effect::Unused(default) = key.effect else { return false };
     match value {
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn a_value_that_asks_for_nothing_is_not_missed() {
         let check = |path: &str, value: Value, expected: bool| {
-            assert_eq!(is_missed(path, &value), expected, "{path} = {value}")
+            assert_eq!(would_have_effect(path, &value), expected, "{path} = {value}")
         };
         check("disable_remote_exec", true.into(), false);
         check("disable_remote_exec", false.into(), true);

@@ -10,47 +10,47 @@ use std::path::Path;
 
 impl Key {
     /// Whether its value is this text in quotes.
-    fn says(&self, quoted: &str) -> bool {
+    fn has_quoted_value(&self, quoted: &str) -> bool {
         format!("{:?}", self.text.as_deref().unwrap_or_default()) == quoted
     }
 }
 
 impl ConfigError {
     /// The error with line and column after the name of its file, as far as they can be found.
-    pub(crate) fn placed(self) -> Self {
-        let mut places = Places::default();
+    pub(crate) fn with_position(self) -> Self {
+        let mut positions = Positions::default();
         match self {
-            Self::Several(errors) => Self::Several(errors.into_iter().map(|error| places.add_to(error)).collect()),
-            error => places.add_to(error),
+            Self::Several(errors) => Self::Several(errors.into_iter().map(|error| positions.add_to(error)).collect()),
+            error => positions.add_to(error),
         }
     }
 }
 
 /// The text and keys of each file that was searched, and the number of errors so far for each path.
 #[derive(Default)]
-struct Places {
+struct Positions {
     files: BTreeMap<String, (String, Vec<Key>)>,
-    asked: BTreeMap<(String, String), usize>,
+    seen: BTreeMap<(String, String), usize>,
 }
 
-impl Places {
+impl Positions {
     fn add_to(&mut self, mut error: ConfigError) -> ConfigError {
-        let (file, place) = match &mut error {
+        let (file, offset) = match &mut error {
             ConfigError::UnknownKey { file, key, .. } | ConfigError::Twice { file, key, .. } => {
-                let place = self.of_key(file, key, "");
-                (file, place)
+                let offset = self.of_key(file, key, "");
+                (file, offset)
             }
             ConfigError::Type { file, key, got: value, .. } | ConfigError::Value { file, key, value, .. } => {
-                let place = self.of_key(file, key, value);
-                (file, place)
+                let offset = self.of_key(file, key, value);
+                (file, offset)
             }
             ConfigError::Definition { file, what, problem } => {
-                let place = self.of_definition(file, what, problem);
-                (file, place)
+                let offset = self.of_definition(file, what, problem);
+                (file, offset)
             }
             _ => return error,
         };
-        if let Some((at, (text, _))) = place.zip(self.files.get(file)) {
+        if let Some((at, (text, _))) = offset.zip(self.files.get(file)) {
             let (line, column) = hcl::line_and_column(text, at);
             *file = format!("{file}:{line}:{column}");
         }
@@ -68,33 +68,33 @@ impl Places {
 
     /// The offset of a key. If it occurs several times, occurrences whose value is quoted in `message` are preferred,
     /// and successive errors get successive occurrences.
-    fn of_key(&mut self, file: &str, path: &str, said: &str) -> Option<usize> {
+    fn of_key(&mut self, file: &str, path: &str, message: &str) -> Option<usize> {
         let path = path.to_lowercase();
-        let asked = self.asked.entry((file.to_owned(), path.clone())).or_default();
-        let number = std::mem::replace(asked, *asked + 1);
-        let meant = |key: &&Key| match &key.text {
-            Some(text) => said.contains(&format!("{text:?}")),
-            None => !said.contains('"'),
+        let seen = self.seen.entry((file.to_owned(), path.clone())).or_default();
+        let number = std::mem::replace(seen, *seen + 1);
+        let has_value = |key: &&Key| match &key.text {
+            Some(text) => message.contains(&format!("{text:?}")),
+            None => !message.contains('"'),
         };
         let keys = self.keys(file);
         let found: Vec<&Key> = keys.iter().filter(|key| key.path == path).collect();
-        let fitting: Vec<&Key> = found.iter().copied().filter(meant).collect();
-        let among = if fitting.is_empty() { found } else { fitting };
-        among.get(number).or_else(|| among.last()).map(|key| key.at)
+        let matching: Vec<&Key> = found.iter().copied().filter(has_value).collect();
+        let candidates = if matching.is_empty() { found } else { matching };
+        candidates.get(number).or_else(|| candidates.last()).map(|key| key.at)
     }
 
     /// The key that the problem is about, or else the definition, which may be that of a check in a service.
     fn of_definition(&mut self, file: &str, what: &str, problem: &str) -> Option<usize> {
         let keys = self.keys(file);
-        let said = format!("{what}: {problem}");
-        let mut parts = said.split(": ").peekable();
+        let message = format!("{what}: {problem}");
+        let mut parts = message.split(": ").peekable();
         let mut at = None;
         let mut within = 0..keys.len();
         let mut path = String::new();
         while let Some((kind, name)) = parts.peek().and_then(|part| part.split_once(' '))
             && let Some((key, block)) = definition(keys, within.clone(), &format!("{path}{kind}"), name)
         {
-            let named = names(keys, key, block).find(|key| key.says(name));
+            let named = names(keys, key, block).find(|key| key.has_quoted_value(name));
             at = Some(named.map_or(block.at, |key| key.at));
             within = block.keys.clone();
             path = format!("{}.", key.path);
@@ -114,7 +114,7 @@ fn definition<'a>(keys: &'a [Key], within: Range<usize>, path: &str, name: &str)
     let mut found = keys[within].iter().filter(defines).flat_map(blocks);
     match name.parse::<usize>() {
         Ok(number) => found.nth(number.checked_sub(1)?),
-        Err(_) => found.find(|(key, block)| names(keys, key, block).any(|key| key.says(name))),
+        Err(_) => found.find(|(key, block)| names(keys, key, block).any(|key| key.has_quoted_value(name))),
     }
 }
 
