@@ -5,12 +5,11 @@
 
 mod handler;
 mod limiter;
-mod udp;
-
 mod outbox;
 mod reply_cache;
 mod resolver;
 mod tcp;
+mod udp;
 
 pub use handler::Handler;
 #[cfg(feature = "malformed")]
@@ -27,17 +26,15 @@ use crate::source::{Source, Unavailable};
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
-use udp::{Stop, Worker};
-
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use udp::{Stop, Worker};
 
 /// Maximum number of queries that wait for rows of the catalog. Further ones get SERVFAIL.
 const FETCHES_MAX: usize = 1024;

@@ -108,14 +108,14 @@ fn block(what: DefinitionKind) -> &'static Block {
 
 /// Reports every unknown key of a definition, with the nearest known one, and every key that is written in two
 /// spellings. `path` is the key that holds the definition.
-pub(crate) fn check_keys(
+pub(crate) fn key_errors(
     what: DefinitionKind,
     file: &str,
     path: &str,
     definition: &Map<String, Value>,
 ) -> Vec<ConfigError> {
     let mut found = Vec::new();
-    block(what).check_keys(file, path, definition, &mut found);
+    block(what).key_errors(file, path, definition, &mut found);
     found
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Val
 }
 
 impl Block {
-    fn check_keys(&self, file: &str, path: &str, body: &Map<String, Value>, found: &mut Vec<ConfigError>) {
+    fn key_errors(&self, file: &str, path: &str, body: &Map<String, Value>, found: &mut Vec<ConfigError>) {
         for (key, value) in body {
             let written = format!("{path}.{key}");
             if let Some(other) = body.keys().find(|other| *other < key && same(other, key)) {
@@ -158,11 +158,11 @@ impl Block {
             }
             match self.inner.iter().find(|(name, _)| same(name, key)) {
                 // A value that is no block has the wrong type, which is reported where it is read.
-                Some((_, Keys(block))) => blocks(value).for_each(|body| block.check_keys(file, &written, body, found)),
+                Some((_, Keys(block))) => blocks(value).for_each(|body| block.key_errors(file, &written, body, found)),
                 Some((_, Named(block))) => {
                     for (name, value) in blocks(value).flatten() {
                         let written = format!("{written}.{name}");
-                        blocks(value).for_each(|body| block.check_keys(file, &written, body, found));
+                        blocks(value).for_each(|body| block.key_errors(file, &written, body, found));
                     }
                 }
                 None if self.keys.split_whitespace().any(|name| same(name, key)) => {}
@@ -348,7 +348,7 @@ mod tests {
     #[track_caller]
     fn check_keys(what: DefinitionKind, definition: Value, expected: &[&str]) {
         let body = definition.as_object().expect("an object");
-        let found = check_keys(what, "f", what.word(), body);
+        let found = key_errors(what, "f", what.word(), body);
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert_eq!(found, expected, "{definition}");
     }

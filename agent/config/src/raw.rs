@@ -276,7 +276,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
             let mut errors = Errors::default();
             let mut found = Vec::new();
             for part in parts_of("a definition")? {
-                for error in definition::check_keys(what, source, path, part) {
+                for error in definition::key_errors(what, source, path, part) {
                     errors.add(error);
                 }
                 let mut definition = definition::to_request_body(what, part);

@@ -7,7 +7,6 @@ use crate::os::{self, BatchIo, Peer};
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::SplitMix64;
-
 use std::io;
 use std::net::UdpSocket;
 use std::sync::Arc;
