@@ -434,7 +434,7 @@ impl Question {
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Context<'a> {
-        let limits = self.size_limits(settings).limits;
+        let limits = self.size_limits(settings).answer_limits;
         let context = Context::new(store, settings, &self.query, &self.asked, limits, now_unix, aliases);
         Context { source: self.client_address(), ..context }
     }

@@ -22,7 +22,7 @@ const SRV_MIN: usize = 30;
 /// The limits of one reply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SizeLimits {
-    pub(crate) limits: AnswerLimits,
+    pub(crate) answer_limits: AnswerLimits,
     answers_max: usize,
     size_max: usize,
     /// Whether the limit applies to the uncompressed size, which is safer for old clients.
@@ -53,10 +53,10 @@ impl SizeLimits {
             size_max / if kind == RecordType::SRV { SRV_MIN } else { ANSWER_MIN }
         };
         // One more than may be sent is enough to know that something was cut off.
-        let limits = AnswerLimits { answers_max: answers_max + 1, edns: edns.is_some() };
+        let answer_limits = AnswerLimits { answers_max: answers_max + 1, edns: edns.is_some() };
         let compress = !settings.disable_compression;
         Self {
-            limits,
+            answer_limits,
             answers_max,
             size_max,
             uncompressed: is_plain_udp,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// A consumer of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Asker {
+pub enum ServiceConsumer {
     /// Another service.
     Service(ServiceName),
     /// Something on this node, which has several services or none.
@@ -16,13 +16,13 @@ pub enum Asker {
 }
 
 /// The consumers that the caller may read, by the folded name of the service that they look up.
-pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<Asker>> {
-    let mut consumers: BTreeMap<Arc<str>, BTreeSet<Asker>> = BTreeMap::new();
+pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> {
+    let mut consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> = BTreeMap::new();
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
         let Some(consumer) = consumer(store, node, by, service) else { continue };
         let readable = match &consumer {
-            Asker::Service(name) => may.service_read(name),
-            Asker::Node(name) => may.node_read(name),
+            ServiceConsumer::Service(name) => may.service_read(name),
+            ServiceConsumer::Node(name) => may.node_read(name),
         };
         if readable {
             consumers.entry(Arc::clone(service)).or_default().insert(consumer);
@@ -33,15 +33,17 @@ pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str
 
 /// Attributes a lookup of `service` from a node: to the instance `by` if that is known, otherwise to the node's only
 /// other service, otherwise to the node.
-pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<Asker> {
+pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
     if !by.is_empty() {
         let instance = store.services.get(node, by)?;
-        return (*instance.name.folded() != *service).then(|| Asker::Service(instance.name.clone()));
+        return (*instance.name.folded() != *service).then(|| ServiceConsumer::Service(instance.name.clone()));
     }
     let names = store.services.of_node(node).map(|service| &service.name);
     let mut others = names.filter(|name| *name.folded() != *service && *name.folded() != *"consul");
     match others.next() {
-        Some(only) if others.all(|other| other.folded() == only.folded()) => Some(Asker::Service(only.clone())),
-        _ => store.node(node).map(|node| Asker::Node(node.name.clone())),
+        Some(only) if others.all(|other| other.folded() == only.folded()) => {
+            Some(ServiceConsumer::Service(only.clone()))
+        }
+        _ => store.node(node).map(|node| ServiceConsumer::Node(node.name.clone())),
     }
 }

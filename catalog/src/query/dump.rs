@@ -1,6 +1,6 @@
 //! Nodes with all that is on them, for callers that show all of it at once.
 
-use super::dependencies::{Asker, consumer};
+use super::dependencies::{ServiceConsumer, consumer};
 use super::{Instance, may_read};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, ServiceName, folded};
@@ -60,8 +60,8 @@ fn dump(store: &Store, node: &Arc<Node>, may: &dyn Authorizer) -> NodeDump {
     let checks = store.checks.of_node(&key).filter(|check| may_read(may, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
         match consumer(store, &key, by, service)? {
-            Asker::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
-            Asker::Node(_) => None,
+            ServiceConsumer::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
+            ServiceConsumer::Node(_) => None,
         }
     });
     NodeDump { node: Arc::clone(node), services, checks, asks: asks.collect() }

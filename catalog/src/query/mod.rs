@@ -423,7 +423,7 @@ impl Query {
 }
 
 pub use acl::{AclBy, AclQuery, HIDDEN, Linked, WantedTokens};
-pub use dependencies::Asker;
+pub use dependencies::{ServiceConsumer, ServiceConsumer as Asker};
 pub use dump::NodeDump;
 pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};

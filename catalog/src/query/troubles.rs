@@ -1,6 +1,6 @@
 //! Current problems, one for each cause: a full disk that affects four services is one trouble.
 
-use super::dependencies::{Asker, consumers};
+use super::dependencies::{ServiceConsumer, consumers};
 use super::standing::{self, since_ms};
 use super::{may_read, may_read_instance};
 use crate::acl::{Access, Authorizer, Resource};
@@ -25,7 +25,7 @@ pub struct Trouble {
     /// For a problem of a node, the services on it.
     pub touches: BTreeSet<ServiceName>,
     /// For a problem of a service, its consumers.
-    pub asked_by: BTreeSet<Asker>,
+    pub asked_by: BTreeSet<ServiceConsumer>,
 }
 
 /// Where a trouble comes from.
