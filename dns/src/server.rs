@@ -1,77 +1,69 @@
-//! The network: a question over UDP is answered by the thread that has received it, if nothing must be waited for; all others
-//! are answered by tasks, up to a limit. This is the only part of the crate with sockets, threads, tasks and randomness.
+//! The listeners. A UDP query that needs no waiting is answered by the thread that received it; the others are answered
+//! by a limited number of tasks. Only this module uses sockets, threads, tasks and randomness.
 //!
 //! Over TCP and TLS, hickory-server decodes each query into its `Request`, and [`Handler`] answers it.
 
-mod datagrams;
 mod handler;
 mod limiter;
-mod local;
 mod outbox;
-mod recent;
+mod reply_cache;
 mod resolver;
-mod streams;
+mod tcp;
+mod udp;
 
 pub use handler::Handler;
 #[cfg(feature = "malformed")]
 pub use resolver::exchange::relayed;
 #[cfg(test)]
-pub(crate) use streams::TCP_MAX;
-pub use streams::{Admit, Stream};
+pub(crate) use tcp::TCP_MAX;
+pub use tcp::{Admit, Stream};
 
 use crate::message::{self, Needs, Question};
+use crate::os;
 use crate::recursion::Recursion;
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
-use datagrams::{Stop, Worker};
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
-use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt, socket,
-    sockopt,
-};
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use udp::{Stop, Worker};
 
-/// Requested size of the receive buffer, so that a burst waits in the kernel, which may grant less.
-const RECEIVE_BUFFER: usize = 1 << 20;
-const TCP_BACKLOG: i32 = 1024;
-/// Maximum number of questions whose part of the catalog is being fetched. Further ones are answered with SERVFAIL.
+/// Maximum number of queries that wait for rows of the catalog. Further ones get SERVFAIL.
 const FETCHES_MAX: usize = 1024;
 /// Maximum number of questions that wait for recursors. Further ones are answered with SERVFAIL.
 const RECURSIONS_MAX: usize = 1024;
-/// Timeout for fetching a part of the catalog: no resolver waits longer.
-const FETCH_TIME: Duration = Duration::from_secs(5);
+/// Timeout for fetching rows of the catalog. Stub resolvers give up after this long.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the addresses of SRV targets, without which an answer is still of use.
-const ADDITIONALS_TIME: Duration = Duration::from_millis(500);
+const ADDITIONALS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the current settings, so that a reload applies to the next question.
 pub trait CurrentSettings: Fn() -> Arc<Settings> + Send + Sync + 'static {}
 impl<F: Fn() -> Arc<Settings> + Send + Sync + 'static> CurrentSettings for F {}
 
-/// `sockets` UDP sockets that share one address, and a TCP listener on it. Port 0 takes a free one.
+/// Binds `sockets` UDP sockets and a TCP listener to one address. Port 0 selects a free port.
 ///
 /// # Errors
 /// Names the address, what is wrong with it, and what to do.
 pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
-    // A free TCP port may be taken for UDP: then another is tried.
+    // A port that is free for TCP may be in use for UDP, so several are tried.
     let tries = if address.port() == 0 { 16 } else { 1 };
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for _ in 0..tries {
         match bind_once(address, sockets) {
             Ok(bound) => return Ok(bound),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    let remedy = match last.kind() {
+    let remedy = match last_error.kind() {
         io::ErrorKind::AddrInUse => {
             "another DNS server (perhaps another agent) holds the port: stop it, or set `ports.dns` or `addresses.dns`"
         }
@@ -81,51 +73,15 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
         }
         _ => "set `ports.dns` or `addresses.dns` to an address that can be bound",
     };
-    Err(io::Error::new(last.kind(), format!("cannot serve DNS on {address}: {last}; {remedy}")))
+    Err(io::Error::new(last_error.kind(), format!("cannot serve DNS on {address}: {last_error}; {remedy}")))
 }
 
-/// TCP first, without sharing: two agents on one port must collide rather than split the questions between them.
+/// Binds TCP first, whose port cannot be shared: a second agent must fail rather than receive half of the UDP queries.
 fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
-    let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    let open = |kind| {
-        let socket = socket(family, kind, close_on_exec(), None)?;
-        if family == AddressFamily::Inet6 {
-            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-        }
-        io::Result::Ok(socket)
-    };
-    let stream = open(SockType::Stream)?;
-    setsockopt(&stream, sockopt::ReuseAddr, &true)?;
-    bind_socket(stream.as_raw_fd(), &SockaddrStorage::from(address))?;
-    listen(&stream, Backlog::new(TCP_BACKLOG)?)?;
-    let listener = TcpListener::from(stream);
+    let listener = os::listen_tcp(address)?;
     let address = listener.local_addr()?;
-    let mut bound = Vec::with_capacity(sockets);
-    for _ in 0..sockets.max(1) {
-        let datagram = open(SockType::Datagram)?;
-        if sockets > 1 {
-            setsockopt(&datagram, sockopt::ReusePort, &true)?;
-        }
-        // Only a request: it also works with the kernel's own limit.
-        let _ = setsockopt(&datagram, sockopt::RcvBuf, &RECEIVE_BUFFER);
-        #[cfg(target_os = "linux")]
-        if address.ip().is_unspecified() {
-            local::tell(&datagram, family)?;
-        }
-        bind_socket(datagram.as_raw_fd(), &SockaddrStorage::from(address))?;
-        bound.push(UdpSocket::from(datagram));
-    }
-    Ok((bound, listener))
-}
-
-#[cfg(target_os = "linux")]
-const fn close_on_exec() -> SockFlag {
-    SockFlag::SOCK_CLOEXEC
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn close_on_exec() -> SockFlag {
-    SockFlag::empty()
+    let udp = (0..sockets.max(1)).map(|_| os::bind_udp(address, sockets > 1)).collect::<io::Result<_>>()?;
+    Ok((udp, listener))
 }
 
 /// A server for any number of addresses.
@@ -136,7 +92,7 @@ struct Shared<S, F> {
     source: Arc<S>,
     settings: F,
     fetches: Arc<Semaphore>,
-    /// Apart from the others, which a datacenter that hangs must not crowd out.
+    /// A separate limit, so that an unresponsive datacenter cannot starve local queries.
     remote_fetches: Arc<Semaphore>,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
@@ -159,7 +115,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
     pub fn new(settings: F, source: Arc<S>) -> Self {
         let resolver = Resolver::default();
         let limiter = Limiter::default();
-        let [fetches, remote_fetches] = [(); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
+        let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
+        let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
     }
@@ -170,35 +127,40 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         Handler(Arc::clone(&self.0))
     }
 
-    /// Serves an address until `stop` is ready; then everything there has ended. Needs a tokio runtime with I/O and time.
+    /// Serves the sockets until `stop` completes, then waits for their threads. Needs a tokio runtime with I/O and
+    /// time.
     ///
     /// # Errors
     /// A socket that cannot be set up, or a thread that cannot be started.
     pub async fn serve(
         &self,
-        (udp, tcp): (Vec<UdpSocket>, TcpListener),
+        sockets: (Vec<UdpSocket>, TcpListener),
         admit: impl Admit,
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
+        let (udp, tcp) = sockets;
         let (pipe, writer) = io::pipe()?;
-        let stopping = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
+        let stop_guard = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
         let runtime = tokio::runtime::Handle::current();
         let mut threads = Vec::with_capacity(udp.len());
         for socket in udp {
-            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.stop))?;
+            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stop_guard.stop))?;
             let thread = std::thread::Builder::new().name("dns".to_owned());
             threads.push(thread.spawn(move || worker.run())?);
         }
         tokio::select! {
             () = stop => {}
-            never = streams::accept(listener, Arc::clone(&self.0), admit) => match never {},
+            never = tcp::accept(listener, Arc::clone(&self.0), admit) => match never {},
         }
-        drop(stopping);
-        let joined =
-            tokio::task::spawn_blocking(move || threads.into_iter().map(std::thread::JoinHandle::join).count());
-        joined.await.map(|_| ()).map_err(io::Error::other)
+        drop(stop_guard);
+        let join_threads = move || {
+            for thread in threads {
+                let _ = thread.join();
+            }
+        };
+        tokio::task::spawn_blocking(join_threads).await.map_err(io::Error::other)
     }
 }
 
@@ -208,14 +170,14 @@ fn rng() -> SplitMix64 {
 }
 
 impl<S: Source, F: CurrentSettings> Shared<S, F> {
-    /// A place among the questions that wait for the same; `None`: there are too many.
-    fn place(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
-        let places = match needs {
+    /// A permit to wait for `needs`; `None` if too many queries already do.
+    fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
+        let permits = match needs {
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,
         };
-        Arc::clone(places).try_acquire_owned().ok()
+        Arc::clone(permits).try_acquire_owned().ok()
     }
 
     /// Waits for what an answer needs, and writes the reply.
@@ -223,7 +185,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         &self,
         mut question: Box<Question>,
         needs: Needs,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         settings: &Settings,
         out: &mut Vec<u8>,
     ) {
@@ -232,19 +194,19 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             Needs::Part(scope) => scope,
         };
         let mut rng = rng();
-        let draw = &mut |sides| rng.below(sides);
-        // In a block, so that the time counts from the first poll.
-        let timeout = async { tokio::time::sleep(ADDITIONALS_TIME).await };
-        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, draw, out);
-        let resolved = tokio::time::timeout(FETCH_TIME, resolving).await;
+        let random = &mut |bound| rng.below(bound);
+        // In an async block, so that the timer starts at the first poll.
+        let timeout = async { tokio::time::sleep(ADDITIONALS_TIMEOUT).await };
+        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, random, out);
+        let resolved = tokio::time::timeout(FETCH_TIMEOUT, resolving).await;
         let finished = resolved.unwrap_or_else(|_| {
-            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), draw, out)
+            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), random, out)
         });
         let Err(recursion) = finished else { return };
-        // Slow recursors must not take the places of those that wait for the catalog.
-        drop(place);
+        // Slow recursors must not use up the permits for fetching from the catalog.
+        drop(permit);
         match self.recursions.try_acquire() {
-            Ok(_place) => self.recurse(&question, recursion, settings, out).await,
+            Ok(_permit) => self.recurse(&question, recursion, settings, out).await,
             Err(_) => question.give_up(Needs::Recursion(recursion), settings, out),
         }
     }
@@ -256,7 +218,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         match recursion {
             Recursion::Question => {
                 let (message, transport) = question.to_recursors();
-                let reply = self.resolver.ask(&message, transport, recursors, now).await;
+                let reply = self.resolver.query(&message, transport, recursors, now).await;
                 question.pass_on(reply, settings, out);
             }
             Recursion::Hosts(answer, hosts) => {

@@ -27,7 +27,7 @@ pub struct AgentArgs {
 }
 
 impl AgentArgs {
-    /// Sets a key to a text, whatever files say. `source`: where it comes from.
+    /// Sets a key, overriding the files. `source` names its origin in errors.
     #[must_use]
     pub fn set(mut self, path: &str, text: String, source: &str) -> Self {
         self.settings.set(path, text.into(), source);
@@ -35,7 +35,7 @@ impl AgentArgs {
     }
 }
 
-/// Flags, each with its key, which says what it is for.
+/// Each flag with the key that it sets, whose description is its help text.
 const FLAGS: &[(&str, &str)] = &[
     ("advertise", "advertise_addr"),
     ("advertise-wan", "advertise_addr_wan"),
@@ -188,8 +188,8 @@ pub fn read(matches: &ArgMatches) -> Result<AgentArgs, ConfigError> {
 fn ordered_paths(matches: &ArgMatches) -> Vec<PathBuf> {
     let mut found: Vec<(usize, PathBuf)> = Vec::new();
     for name in ["config-file", "config-dir"] {
-        let places = matches.indices_of(name).into_iter().flatten();
-        found.extend(places.zip(matches.get_many::<PathBuf>(name).into_iter().flatten().cloned()));
+        let positions = matches.indices_of(name).into_iter().flatten();
+        found.extend(positions.zip(matches.get_many::<PathBuf>(name).into_iter().flatten().cloned()));
     }
     found.sort();
     found.into_iter().map(|(_, path)| path).collect()

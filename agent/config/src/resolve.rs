@@ -1,20 +1,20 @@
 //! Turns raw settings into the resolved configuration: defaults, derived values, and validation.
 
 use super::address::{Host, HttpAddr};
-use super::definition::{self, Defined, Spec};
+use super::definition::{self, DefinitionKind, Spec};
 use super::entries::MeshBootstrap;
-use super::error::{ConfigError, Faults};
+use super::error::{ConfigError, Errors};
 use super::grpc::GrpcConfig;
-use super::raw::{Raw, opened};
+use super::raw::{Raw, parse_definition};
 use super::resolved::{
     AclConfig, Addresses, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig, LeaveConfig,
     Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
 use super::settings::Settings;
 use super::tls::{self, TlsConfig};
-use super::unix::UnixSockets;
+use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
-use super::{audit, auto_config, debug, dns, rules, ui, unbuilt};
+use super::{audit, auto_config, debug, dns, rules, ui, unsupported};
 use crate::dial;
 use crate::signing::{BadSigning, CaSettings, VAULT, provided_by};
 use lictor_base::json::Object;
@@ -38,7 +38,7 @@ const DATACENTER: &str = "dc1";
 /// A parsed definition with its origin.
 pub(crate) struct Definition<'a> {
     pub(crate) file: String,
-    /// The definition with its origin, as [`opened`] reads it.
+    /// The definition with its origin, as [`parse_definition`] reads it.
     pub(crate) text: &'a str,
     spec: Spec,
 }
@@ -85,7 +85,7 @@ impl Settings<'_> {
         })
     }
 
-    /// Where the agent is.
+    /// The agent's region and zone, if either is set.
     pub(super) fn locality(&self) -> Option<Locality> {
         let text = |path| self.text(path).unwrap_or_default().to_owned();
         let locality = Locality { region: text("locality.region"), zone: text("locality.zone") };
@@ -99,9 +99,9 @@ impl Settings<'_> {
             https: self.port("ports.https", None)?,
             grpc: self.port("ports.grpc", None)?,
             grpc_tls: self.port("ports.grpc_tls", server.then_some(8503))?,
-            serf_lan: self.needed_port("ports.serf_lan", 8301)?,
+            serf_lan: self.required_port("ports.serf_lan", 8301)?,
             serf_wan: self.port("ports.serf_wan", Some(8302))?,
-            server: self.needed_port("ports.server", 8300)?,
+            server: self.required_port("ports.server", 8300)?,
         })
     }
 
@@ -135,7 +135,7 @@ impl Settings<'_> {
         facility.map_or_else(|| self.refuse("syslog_facility", problem), |facility| Ok(Some(facility)))
     }
 
-    /// Calls per second; negative numbers mean no limit.
+    /// Requests per second; a negative number means no limit.
     fn rate(&self, path: &str, burst: Option<u32>) -> Rate {
         let per_second = self.0.get(path).and_then(|leaf| leaf.value.as_f64()).filter(|rate| *rate >= 0.0);
         let per_second = per_second.unwrap_or(f64::INFINITY);
@@ -171,7 +171,7 @@ impl Settings<'_> {
     }
 
     /// Collects every error that depends only on the files.
-    fn check_all(&self, server: bool, dev: bool, faults: &mut Faults) {
+    fn check_all(&self, server: bool, dev: bool, errors: &mut Errors) {
         let unused = &mut Vec::new();
         let found = [
             rules::data_dir(self, dev, unused).err(),
@@ -194,10 +194,12 @@ impl Settings<'_> {
             ui::read(self).err(),
             auto_config::read(self, server).err(),
         ];
-        found.into_iter().flatten().for_each(|error| faults.add(error));
+        for error in found.into_iter().flatten() {
+            errors.add(error);
+        }
     }
 
-    /// The agent's datacenter, and the one that access control comes from.
+    /// The agent's datacenter and the primary one.
     fn datacenters(&self) -> Result<(String, String), ConfigError> {
         let own = rules::datacenter(self, "datacenter")?.unwrap_or_else(|| DATACENTER.to_owned());
         let primary = match rules::datacenter(self, "primary_datacenter")? {
@@ -209,7 +211,7 @@ impl Settings<'_> {
     }
 
     fn tls(&self, server: bool, warnings: &mut Vec<String>) -> Result<TlsConfig, ConfigError> {
-        // Mistakes in these two are told where they are read.
+        // Errors in these two are reported where they are read.
         let datacenter = self.datacenters().map_or_else(|_| DATACENTER.to_owned(), |(own, _)| own);
         let domain = rules::domain(self, "domain").ok().flatten().unwrap_or_else(|| dns::DOMAIN.to_owned());
         tls::read(self, server, format!("server.{datacenter}.{domain}").trim_end_matches('.').to_owned(), warnings)
@@ -251,7 +253,7 @@ impl Settings<'_> {
         if given.is_zero() { HOUR * 72 } else { given }
     }
 
-    /// The first of these keys that has a value: each has had other names.
+    /// The first of these keys that is set. The later ones are older names of the first.
     pub(crate) fn secret(&self, paths: &[&str]) -> Secret {
         let text = paths.iter().find_map(|path| self.text(path)).unwrap_or_default();
         Secret::from(text.to_owned())
@@ -327,19 +329,19 @@ impl Settings<'_> {
     }
 
     /// The valid definitions of one kind.
-    pub(crate) fn definitions(&self, what: Defined, faults: &mut Faults) -> Vec<Definition<'_>> {
+    pub(crate) fn definitions(&self, what: DefinitionKind, errors: &mut Errors) -> Vec<Definition<'_>> {
         let path = match what {
-            Defined::Service => "services",
-            Defined::Check => "checks",
+            DefinitionKind::Service => "services",
+            DefinitionKind::Check => "checks",
         };
         let list = self.0.get(path).and_then(|leaf| leaf.value.as_array());
         let mut found = Vec::new();
         let mut numbers = BTreeMap::<String, usize>::new();
         for text in list.into_iter().flatten().filter_map(Value::as_str) {
-            let (definition, file) = opened(text);
+            let (definition, file) = parse_definition(text);
             let number = numbers.entry(file.clone()).or_default();
             *number += 1;
-            if let Some(spec) = faults.keep(Spec::read(what, &file, *number, &definition)) {
+            if let Some(spec) = errors.collect(Spec::read(what, &file, *number, &definition)) {
                 found.push(Definition { file, text, spec });
             }
         }
@@ -347,11 +349,11 @@ impl Settings<'_> {
     }
 
     /// The definitions of one kind, checked for whether this agent can run them.
-    fn runnable(&self, what: Defined, faults: &mut Faults, warnings: &mut Vec<String>) -> Vec<Definition<'_>> {
+    fn runnable(&self, what: DefinitionKind, errors: &mut Errors, warnings: &mut Vec<String>) -> Vec<Definition<'_>> {
         let scripts = self.on("enable_script_checks") || self.on("enable_local_script_checks");
-        let found = self.definitions(what, faults);
+        let found = self.definitions(what, errors);
         for Definition { file, spec, .. } in &found {
-            faults.keep(definition::runnable(what, file, spec, scripts));
+            errors.collect(definition::runnable(what, file, spec, scripts));
             warnings.extend(spec.warnings().iter().map(|warning| format!("{file}: {warning}")));
         }
         let mut files = HashMap::new();
@@ -426,12 +428,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<String>) -> Result<Resolved, ConfigError> {
     let settings = Settings(raw);
     let server = settings.on("server");
-    let mut faults = Faults::default();
-    let services = settings.runnable(Defined::Service, &mut faults, &mut warnings);
-    let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
-    let shown = [&services, &checks].map(|all| debug::definitions(all.iter().map(|one| one.text)));
-    settings.check_all(server, dev, &mut faults);
-    faults.or(())?;
+    let mut errors = Errors::default();
+    let services = settings.runnable(DefinitionKind::Service, &mut errors, &mut warnings);
+    let checks = settings.runnable(DefinitionKind::Check, &mut errors, &mut warnings);
+    let debug_services = debug::definitions(services.iter().map(|service| service.text));
+    let debug_checks = debug::definitions(checks.iter().map(|check| check.text));
+    settings.check_all(server, dev, &mut errors);
+    errors.into_result(())?;
     let (datacenter, primary_datacenter) = settings.datacenters()?;
     let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
     let (trust_domain, signing) = settings.authority()?;
@@ -493,7 +496,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         debug: Arc::from(""),
         warnings: Vec::new(),
     };
-    finish(resolved, &settings, host, (shown, recursors), warnings)
+    finish(resolved, &settings, host, debug_services, debug_checks, recursors, warnings)
 }
 
 /// Checks the settings together, and adds the warnings and the rendering.
@@ -501,22 +504,25 @@ fn finish(
     mut resolved: Resolved,
     settings: &Settings<'_>,
     host: &Host,
-    (shown, recursors): ([debug::Definitions; 2], Vec<String>),
+    debug_services: debug::Definitions,
+    debug_checks: debug::Definitions,
+    recursors: Vec<String>,
     mut warnings: Vec<String>,
 ) -> Result<Resolved, ConfigError> {
     let raw = settings.0;
     rules::check(settings, &resolved)?;
     let problems = MeshBootstrap::read(raw).problems;
     warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
-    unbuilt::check(settings)?;
-    warnings.extend(unbuilt::warnings(raw));
-    warnings.extend(rules::idle(settings, &resolved));
+    unsupported::check(settings)?;
+    warnings.extend(unsupported::warnings(raw));
+    warnings.extend(rules::ineffective(settings, &resolved));
     let grpc = GrpcConfig::read(settings, host, &resolved.ports, &mut warnings);
     let wan = WanConfig::read(settings, host, &resolved, &mut warnings);
     for (tag, address) in &wan.tagged_addresses {
         resolved.tagged_addresses.entry((*tag).to_owned()).or_insert_with(|| address.to_string());
     }
-    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, (&grpc, &wan)).into(), warnings, ..resolved })
+    let debug = debug::render(&resolved, raw, debug_services, debug_checks, recursors, &grpc, &wan);
+    Ok(Resolved { debug: debug.into(), warnings, ..resolved })
 }
 
 /// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.

@@ -1,4 +1,4 @@
-//! `tls` with its older names, and `auto_encrypt`: whose certificates count where, and which one the agent shows.
+//! `tls` with its older keys, and `auto_encrypt`: the trusted CAs and the agent's certificate for each kind of port.
 
 use super::error::ConfigError;
 use super::settings::Settings;
@@ -10,24 +10,24 @@ use std::path::PathBuf;
 pub struct TlsConfig {
     pub https: TlsFace,
     pub rpc: TlsFace,
-    /// Whether servers must prove who they are.
+    /// Whether the certificates of servers are verified.
     pub verify_outgoing: bool,
-    /// The name in the certificate of every server of this datacenter; `None` if any certificate of the authority will do.
+    /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
     pub server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
-    /// What is missing, so that no agent starts.
+    /// A missing setting that prevents the agent from starting.
     pub incomplete: Option<String>,
 }
 
-/// Certificates on one kind of port.
+/// The TLS settings of one kind of port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFace {
-    /// Authorities that others are verified by.
+    /// The CAs that peers are verified against.
     pub ca_file: Option<PathBuf>,
     pub ca_path: Option<PathBuf>,
     /// The agent's certificate and its key.
     pub own: Option<(PathBuf, PathBuf)>,
-    /// Whether clients must have a certificate of one of the authorities.
+    /// Whether clients must present a certificate from one of the CAs.
     pub verify_incoming: bool,
     /// Whether only TLS 1.3 is spoken.
     pub newest_only: bool,
@@ -44,9 +44,9 @@ impl TlsFace {
 /// Certificates that client agents get from servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Servers give them to every agent that the ACL policy allows (`allow_tls`).
+    /// Whether this server issues them to every agent that the ACL policy allows (`allow_tls`).
     pub give: bool,
-    /// This client agent asks for one.
+    /// Whether this client agent requests one.
     pub take: bool,
     /// What the certificate is valid for beside `localhost`.
     pub names: Vec<String>,
@@ -62,7 +62,7 @@ const CIPHERS: [&str; 6] = [
     "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
 ];
-/// Other names that configurations of Consul may have. They are passed over.
+/// Weak suites that Consul accepts. They are ignored with a warning.
 const WEAK_CIPHERS: [&str; 11] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
@@ -85,12 +85,12 @@ struct Stanza<'a> {
 }
 
 impl Stanza<'_> {
-    /// Where a setting stands: for these ports, for all, or under its old name.
+    /// The path at which a key is set: for these ports, in `tls.defaults`, or under an older name.
     fn path(&self, key: &str) -> String {
         let own = format!("tls.{}.{key}", self.name);
         let old = (key == "verify_incoming").then(|| self.old_verify.to_owned());
-        let mut places = std::iter::once(own.clone()).chain(old).chain([format!("tls.defaults.{key}"), key.to_owned()]);
-        places.find(|path| self.settings.0.get(path).is_some_and(|leaf| !leaf.value.is_null())).unwrap_or(own)
+        let mut paths = std::iter::once(own.clone()).chain(old).chain([format!("tls.defaults.{key}"), key.to_owned()]);
+        paths.find(|path| self.settings.0.get(path).is_some_and(|leaf| !leaf.value.is_null())).unwrap_or(own)
     }
 
     fn file(&self, key: &str) -> Option<PathBuf> {
@@ -126,9 +126,9 @@ impl Stanza<'_> {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
             (certificate, _) => {
-                let [given, lacking] =
+                let [given, missing] =
                     if certificate.is_some() { ["cert_file", "key_file"] } else { ["key_file", "cert_file"] };
-                warnings.push(format!("{}: counts for nothing without {lacking}", self.path(given)));
+                warnings.push(format!("{}: counts for nothing without {missing}", self.path(given)));
                 None
             }
         };
@@ -142,11 +142,12 @@ impl Stanza<'_> {
         })
     }
 
-    /// What these ports need and do not have. `certified`: whether the agent gets its certificate from servers.
-    fn lacks(&self, face: &TlsFace, certified: bool) -> Option<String> {
-        let problem = match face {
+    /// Names a setting that these ports need and lack. `certified` is whether the agent gets its certificate from
+    /// servers.
+    fn missing_setting(&self, port: &TlsFace, certified: bool) -> Option<String> {
+        let problem = match port {
             TlsFace { verify_incoming: false, .. } => return None,
-            face if !face.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
+            port if !port.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
             TlsFace { own: None, .. } if !certified => {
                 "needs a certificate of the agent's own: cert_file and key_file, or auto_encrypt"
             }
@@ -185,15 +186,15 @@ pub(super) fn read(
         }
     }
     let auto_encrypt = auto_encrypt(settings, server)?;
-    let face = |name, old_verify| Stanza { settings, name, old_verify };
-    let mut told = Vec::new();
-    let https = face("https", "verify_incoming_https");
-    let rpc = face("internal_rpc", "verify_incoming_rpc");
+    let port = |name, old_verify| Stanza { settings, name, old_verify };
+    let mut new_warnings = Vec::new();
+    let https = port("https", "verify_incoming_https");
+    let rpc = port("internal_rpc", "verify_incoming_rpc");
     let named = rpc.on("verify_server_hostname");
     let certified = auto_encrypt.take || (!server && settings.on("auto_config.enabled"));
     let mut config = TlsConfig {
-        https: https.read(&mut told)?,
-        rpc: rpc.read(&mut told)?,
+        https: https.read(&mut new_warnings)?,
+        rpc: rpc.read(&mut new_warnings)?,
         verify_outgoing: rpc.on("verify_outgoing") || named,
         server_name: named.then_some(server_name),
         auto_encrypt,
@@ -205,11 +206,11 @@ pub(super) fn read(
     } else if config.auto_encrypt.take && !config.rpc.has_authorities() {
         Some("auto_encrypt.tls: verifying servers needs a CA: name it with ca_file or ca_path".to_owned())
     } else {
-        rpc.lacks(&config.rpc, certified).or_else(|| https.lacks(&config.https, certified))
+        rpc.missing_setting(&config.rpc, certified).or_else(|| https.missing_setting(&config.https, certified))
     };
-    told.extend(config.incomplete.as_ref().map(|lacking| format!("no agent starts with it: {lacking}")));
-    // What is wrong for all ports is found for each.
-    for warning in told {
+    new_warnings.extend(config.incomplete.as_ref().map(|missing| format!("no agent starts with it: {missing}")));
+    // A mistake in `tls.defaults` is found once for each kind of port, but reported only once.
+    for warning in new_warnings {
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }

@@ -1,7 +1,7 @@
-//! All rules of a token as one value that decides quickly.
+//! The rules of a token, merged and sorted for fast lookups.
 //!
-//! Rules with equal names are merged: the strongest counts. Of the rest, a rule for exactly this name decides, or else the
-//! one with the longest prefix; the order in which they were written means nothing.
+//! Of rules with equal names, the highest [`Level`] applies. A rule for the exact name takes precedence, then the one
+//! with the longest prefix. The order of the rules does not matter.
 
 use super::{Access, Authorizer, Level, Resource, Rule};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// What a token may do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rights {
-    /// Whether that is allowed which no rule is about. Never for access control itself.
+    /// The default policy: whether to allow what no rule matches. It never applies to the `acl` resource.
     open: bool,
     /// Both sorted by resource and name.
     exact: Vec<Entry>,
@@ -25,7 +25,7 @@ struct Entry {
 }
 
 impl Rights {
-    /// What these rules give together. `open`: whether that is allowed which none of them is about.
+    /// Merges rules. `open` is the default policy: whether to allow what no rule matches.
     pub fn new<'a>(open: bool, rules: impl IntoIterator<Item = &'a Rule>) -> Self {
         let mut merged: [BTreeMap<(Resource, &str), Level>; 2] = Default::default();
         for rule in rules {
@@ -33,12 +33,15 @@ impl Rights {
             *level = rule.level.max(*level);
         }
         let [exact, prefixes] = merged.map(|mut merged| {
-            // A service that may be seen shows who may connect to it, unless a rule says more of that.
-            let services: Vec<_> =
-                merged.iter().filter(|((of, _), _)| *of == Resource::Service).map(|(k, l)| (k.1, *l)).collect();
+            // Reading a service implies reading its intentions, unless a rule for them says otherwise.
+            let services: Vec<_> = merged
+                .iter()
+                .filter(|((of, _), _)| *of == Resource::Service)
+                .map(|((_, name), level)| (*name, *level))
+                .collect();
             for (name, level) in services {
-                let shown = if level.allows(Access::Read) { Level::Read } else { Level::Deny };
-                merged.entry((Resource::Intention, name)).or_insert(shown);
+                let implied = if level.allows(Access::Read) { Level::Read } else { Level::Deny };
+                merged.entry((Resource::Intention, name)).or_insert(implied);
             }
             let entry =
                 |((resource, name), level): ((Resource, &str), Level)| Entry { resource, name: name.into(), level };
@@ -65,14 +68,14 @@ impl Rights {
 
     /// The decision of each rule about a resource, and that for names without a rule.
     fn decisions(&self, resource: Resource, access: Access) -> impl Iterator<Item = bool> {
-        let rest = self.longest(resource, "").map_or(self.open, |entry| entry.level.allows(access));
-        self.about(resource).map(move |entry| entry.level.allows(access)).chain([rest])
+        let rest = self.longest_prefix(resource, "").map_or(self.open, |entry| entry.level.allows(access));
+        self.entries_of(resource).map(move |entry| entry.level.allows(access)).chain([rest])
     }
 
     /// The entry that decides about this, and whether it is one for a prefix.
     fn entry(&self, resource: Resource, name: &str) -> Option<(&Entry, bool)> {
-        let own = place(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
-        let found = own.map(|entry| (entry, false)).or_else(|| Some((self.longest(resource, name)?, true)));
+        let own = position(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
+        let found = own.map(|entry| (entry, false)).or_else(|| Some((self.longest_prefix(resource, name)?, true)));
         found.or_else(|| match resource {
             Resource::Mesh | Resource::Peering => self.entry(Resource::Operator, ""),
             _ => None,
@@ -80,42 +83,43 @@ impl Rights {
     }
 
     /// The entry with the longest prefix of this name.
-    fn longest(&self, resource: Resource, name: &str) -> Option<&Entry> {
+    fn longest_prefix(&self, resource: Resource, name: &str) -> Option<&Entry> {
         let mut rest = name;
         loop {
-            let end = place(&self.prefixes, resource, rest).map_or_else(|end| end, |at| at + 1);
+            let end = position(&self.prefixes, resource, rest).map_or_else(|end| end, |at| at + 1);
             let last = self.prefixes.get(end.checked_sub(1)?).filter(|entry| entry.resource == resource)?;
             if rest.starts_with(&*last.name) {
                 return Some(last);
             }
-            // What sorts before this entry and is a prefix of the name is a prefix of both.
+            // Any earlier entry that is a prefix of the name is also a prefix of this entry, so continue with their
+            // common prefix.
             let common = rest.bytes().zip(last.name.bytes()).take_while(|(a, b)| a == b).count();
             rest = &rest[..rest.floor_char_boundary(common)];
         }
     }
 
     /// The rules about what is in one resource, exact ones and prefixes.
-    fn about(&self, resource: Resource) -> impl Iterator<Item = &Entry> {
+    fn entries_of(&self, resource: Resource) -> impl Iterator<Item = &Entry> {
         self.exact.iter().chain(&self.prefixes).filter(move |entry| entry.resource == resource)
     }
 
-    /// The prefix must be writable as such, and no rule for anything below it may give less.
+    /// Whether a whole subtree is writable: the prefix must be, and no rule below it may grant less.
     fn allows_below(&self, resource: Resource, prefix: &str) -> bool {
         let writes = |level: Level| level.allows(Access::Write);
-        let below = self.about(resource).filter(|entry| entry.name.starts_with(prefix));
-        self.longest(resource, prefix).map_or(self.open, |entry| writes(entry.level))
+        let below = self.entries_of(resource).filter(|entry| entry.name.starts_with(prefix));
+        self.longest_prefix(resource, prefix).map_or(self.open, |entry| writes(entry.level))
             && below.map(|entry| entry.level).all(writes)
     }
 
-    /// Intentions that lead to every service: any one that may be seen shows them; to change them needs the right to all.
+    /// Decides for the destination `*`: reading needs access to any one service's intentions, writing to those of all.
     fn allows_for_all(&self, access: Access) -> bool {
         let mut each = self.decisions(Resource::Intention, access);
         if access == Access::Read { each.any(|allowed| allowed) } else { each.all(|allowed| allowed) }
     }
 }
 
-/// Where an entry with this name is, or would be.
-fn place(entries: &[Entry], resource: Resource, name: &str) -> Result<usize, usize> {
+/// The position of the entry with this name, or where it would be inserted.
+fn position(entries: &[Entry], resource: Resource, name: &str) -> Result<usize, usize> {
     entries.binary_search_by(|entry| (entry.resource, &*entry.name).cmp(&(resource, name)))
 }
 

@@ -1,4 +1,4 @@
-//! What asks for which service, as far as agents have noticed.
+//! The consumers of each service, as reported by agents.
 
 use crate::acl::Authorizer;
 use crate::model::{NodeName, ServiceName};
@@ -6,41 +6,44 @@ use crate::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What asks for a service.
+/// A consumer of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Asker {
+pub enum ServiceConsumer {
     /// Another service.
     Service(ServiceName),
     /// Something on this node, which has several services or none.
     Node(NodeName),
 }
 
-/// What asks for each service, by its folded name. Only what may be seen.
-pub(super) fn askers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<Asker>> {
-    let mut askers: BTreeMap<Arc<str>, BTreeSet<Asker>> = BTreeMap::new();
+/// The consumers that the caller may read, by the folded name of the service that they look up.
+pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> {
+    let mut consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> = BTreeMap::new();
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
-        let Some(asker) = asker(store, node, by, service) else { continue };
-        let seen = match &asker {
-            Asker::Service(name) => may.service_read(name),
-            Asker::Node(name) => may.node_read(name),
+        let Some(consumer) = consumer(store, node, by, service) else { continue };
+        let readable = match &consumer {
+            ServiceConsumer::Service(name) => may.service_read(name),
+            ServiceConsumer::Node(name) => may.node_read(name),
         };
-        if seen {
-            askers.entry(Arc::clone(service)).or_default().insert(asker);
+        if readable {
+            consumers.entry(Arc::clone(service)).or_default().insert(consumer);
         }
     }
-    askers
+    consumers
 }
 
-/// Whom a node asks for by the name of `service`: the instance that is known to ask, or the only one that can be meant.
-pub(super) fn asker(store: &Store, node: &str, by: &str, service: &str) -> Option<Asker> {
+/// Attributes a lookup of `service` from a node: to the instance `by` if that is known, otherwise to the node's only
+/// other service, otherwise to the node.
+pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
     if !by.is_empty() {
-        let asking = store.services.get(node, by)?;
-        return (*asking.name.folded() != *service).then(|| Asker::Service(asking.name.clone()));
+        let instance = store.services.get(node, by)?;
+        return (*instance.name.folded() != *service).then(|| ServiceConsumer::Service(instance.name.clone()));
     }
     let names = store.services.of_node(node).map(|service| &service.name);
     let mut others = names.filter(|name| *name.folded() != *service && *name.folded() != *"consul");
     match others.next() {
-        Some(only) if others.all(|other| other.folded() == only.folded()) => Some(Asker::Service(only.clone())),
-        _ => store.node(node).map(|node| Asker::Node(node.name.clone())),
+        Some(only) if others.all(|other| other.folded() == only.folded()) => {
+            Some(ServiceConsumer::Service(only.clone()))
+        }
+        _ => store.node(node).map(|node| ServiceConsumer::Node(node.name.clone())),
     }
 }

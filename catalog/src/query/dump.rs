@@ -1,6 +1,6 @@
 //! Nodes with all that is on them, for callers that show all of it at once.
 
-use super::dependencies::{Asker, asker};
+use super::dependencies::{ServiceConsumer, consumer};
 use super::{Instance, may_read};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, ServiceName, folded};
@@ -16,7 +16,7 @@ pub struct NodeDump {
     pub services: Vec<Arc<Service>>,
     /// Its own checks and those of its services, by id.
     pub checks: Vec<Arc<Check>>,
-    /// Services on it that ask for others, each with the folded name of one that it asks for.
+    /// Pairs of a service on this node and the folded name of a service that it looks up.
     pub asks: Vec<(ServiceName, Arc<str>)>,
 }
 
@@ -44,8 +44,8 @@ impl NodeDump {
 /// Every node, by name.
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
     let index = store.nodes.index.max(store.services.index).max(store.checks.index).max(store.dependencies.index);
-    let seen = store.nodes().filter(|node| may.node_read(&node.name));
-    (index, seen.map(|node| dump(store, node, may)).collect())
+    let readable = store.nodes().filter(|node| may.node_read(&node.name));
+    (index, readable.map(|node| dump(store, node, may)).collect())
 }
 
 /// One node, if it is there.
@@ -59,9 +59,9 @@ fn dump(store: &Store, node: &Arc<Node>, may: &dyn Authorizer) -> NodeDump {
     let services = store.services.of_node(&key).filter(|service| may.service_read(&service.name)).cloned().collect();
     let checks = store.checks.of_node(&key).filter(|check| may_read(may, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
-        match asker(store, &key, by, service)? {
-            Asker::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
-            Asker::Node(_) => None,
+        match consumer(store, &key, by, service)? {
+            ServiceConsumer::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
+            ServiceConsumer::Node(_) => None,
         }
     });
     NodeDump { node: Arc::clone(node), services, checks, asks: asks.collect() }

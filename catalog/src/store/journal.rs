@@ -1,7 +1,7 @@
-//! The journal: what has changed lately. It is part of the store, so that every server tells the same, also after a restart.
+//! The journal of recent changes. It is part of the store, so that every server reports the same, also after a restart.
 
 use super::apply::Change;
-use super::history::beginning;
+use super::history::truncate_output;
 use super::{Store, Watch};
 use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL};
 use crate::model::{
@@ -10,10 +10,11 @@ use crate::model::{
 use imbl::Vector;
 use std::sync::Arc;
 
-/// Maximum number of entries that are kept of one kind, so that busy keys do not drive out all else.
+/// Maximum number of entries of one kind. A limit for each kind keeps busy keys from evicting everything else.
 const ENTRIES_MAX: usize = 2_000;
 
-/// Maximum length in bytes of a key that is told. Longer ones would take much memory, and no prefix of them may stand for them.
+/// Maximum length in bytes of a key in the journal. Longer keys are left out: they would take too much memory, and a
+/// truncated key would name another one.
 const KEY_MAX: usize = 1024;
 
 /// Entries by kind, the oldest first.
@@ -35,12 +36,12 @@ impl Journal {
         self.0.clone().into_iter().flatten()
     }
 
-    /// When the newest entry of one kind came.
+    /// The index of the newest entry of one kind.
     pub(crate) fn index_of(&self, kind: EventKind) -> Index {
         self.of(kind).next().map_or(Index(0), |entry| entry.index)
     }
 
-    /// When the newest entry came.
+    /// The index of the newest entry.
     pub(crate) fn index(&self) -> Index {
         EventKind::ALL.map(|kind| self.index_of(kind)).into_iter().max().unwrap_or_default()
     }
@@ -55,8 +56,9 @@ impl Journal {
 }
 
 impl Store {
-    /// Writes into the journal. What earlier levels do with an entry never changes, so they have none.
-    pub(super) fn note(&mut self, change: &mut Change, event: impl FnOnce() -> Event) {
+    /// Appends an event. Below [`JOURNAL_LEVEL`] it does nothing, since the effect of an entry at a released level must
+    /// not change.
+    pub(super) fn journal_event(&mut self, change: &mut Change, event: impl FnOnce() -> Event) {
         if self.feature_level < JOURNAL_LEVEL {
             return;
         }
@@ -65,33 +67,39 @@ impl Store {
         change.touch(Watch::Journal);
     }
 
-    pub(super) fn note_key(&mut self, key: &Arc<str>, turn: Turn, change: &mut Change) {
+    pub(super) fn journal_key(&mut self, key: &Arc<str>, turn: Turn, change: &mut Change) {
         if key.len() <= KEY_MAX {
-            self.note(change, || Event::Key { key: Arc::clone(key), turn });
+            self.journal_event(change, || Event::Key { key: Arc::clone(key), turn });
         }
     }
 
-    pub(super) fn note_service(&mut self, service: &Service, turn: Turn, change: &mut Change) {
+    pub(super) fn journal_service(&mut self, service: &Service, turn: Turn, change: &mut Change) {
         let Service { node, id, name, .. } = service;
-        self.note(change, || Event::Service { node: node.clone(), id: id.clone(), service: name.clone(), turn });
-    }
-
-    pub(super) fn note_check(&mut self, check: &Check, from: Status, change: &mut Change) {
-        self.note(change, || Event::Check {
-            node: check.node.clone(),
-            id: check.id.clone(),
-            name: beginning(&check.name).into(),
-            service: check.service_name.clone(),
-            from,
-            to: check.status,
-            output: beginning(&check.output).into(),
+        self.journal_event(change, || Event::Service {
+            node: node.clone(),
+            id: id.clone(),
+            service: name.clone(),
+            turn,
         });
     }
 
-    /// If this check stands for maintenance, notes its beginning or end as a change of status, with the reason as output.
-    pub(super) fn note_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
+    pub(super) fn journal_check(&mut self, check: &Check, from: Status, change: &mut Change) {
+        self.journal_event(change, || Event::Check {
+            node: check.node.clone(),
+            id: check.id.clone(),
+            name: truncate_output(&check.name).into(),
+            service: check.service_name.clone(),
+            from,
+            to: check.status,
+            output: truncate_output(&check.output).into(),
+        });
+    }
+
+    /// If this is a maintenance check, records the start or end of maintenance as a change of status, with the reason
+    /// as its output.
+    pub(super) fn journal_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
         if self.feature_level >= CONDITIONS_LEVEL && check.id.is_maintenance() {
-            self.note_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
+            self.journal_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
         }
     }
 
@@ -104,10 +112,10 @@ impl Store {
         })
     }
 
-    /// Takes what the leader sees of a server, unless that is what it saw last. To lead is told each time.
+    /// Records a server's state as the leader sees it, if it has changed. `Leads` is recorded every time.
     pub(super) fn report_server(&mut self, node: &NodeName, state: ServerState, change: &mut Change) {
         if state == ServerState::Leads || self.server_state(node).is_none_or(|(last, _)| last != state) {
-            self.note(change, || Event::Server { node: node.clone(), state });
+            self.journal_event(change, || Event::Server { node: node.clone(), state });
             change.touch(Watch::Servers);
         }
     }

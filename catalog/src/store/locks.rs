@@ -18,12 +18,12 @@ pub(super) struct Lock {
 
 /// Why a key was not locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NotLocked {
+pub(super) enum LockError {
     /// There is no such session.
     NoSession,
     /// Another session holds it.
     Held,
-    /// Its last holder ended a short while ago.
+    /// Its lock-delay is still running.
     Delayed,
 }
 
@@ -53,7 +53,7 @@ impl Store {
     }
 
     fn create_session(&mut self, session: &Session, change: &mut Change) -> Outcome {
-        match self.admit_session(session) {
+        match self.validate_session(session) {
             Err(refusal) => Outcome::Refused(refusal),
             Ok(session) => {
                 let session = Arc::new(Session { create_index: change.index, ..session });
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Checks whether the session can be created. Returns it with the name of its node spelled as in the node's row.
-    pub(super) fn admit_session(&self, session: &Session) -> Result<Session, Refusal> {
+    pub(super) fn validate_session(&self, session: &Session) -> Result<Session, Refusal> {
         if self.sessions.get(session.id).is_some() {
             return Err(Refusal::SessionTaken { id: session.id });
         }
@@ -140,7 +140,8 @@ impl Store {
         Some(definition.extra().get("SessionName")?.as_str()?.to_owned())
     }
 
-    /// A check that turns critical may end further sessions.
+    /// Updates the checks of type `session` for the sessions that this entry has created or ended. This loops, because
+    /// a check that turns critical may end further sessions.
     pub(super) fn update_session_checks(&mut self, change: &mut Change) {
         while let Some(node) = change.sessions.last().map(|session| session.node.clone()) {
             let by_name = |session: &Arc<Session>| (session.name.clone(), session.id);
@@ -148,8 +149,10 @@ impl Store {
                 change.sessions.extract_if(.., |one| one.node == node).map(|one| by_name(&one)).collect();
             let node = node.folded();
             let checks: Vec<_> = self.checks.of_sessions(&node).cloned().collect();
-            let live: BTreeMap<_, _> =
-                self.sessions.of_node(&node).take_while(|_| !checks.is_empty()).map(by_name).collect();
+            if checks.is_empty() {
+                continue;
+            }
+            let live: BTreeMap<_, _> = self.sessions.of_node(&node).map(by_name).collect();
             for check in checks {
                 let Some((name, id)) = self.session_name_of(&check).and_then(|name| changed.get_key_value(&name))
                 else {
@@ -184,15 +187,15 @@ impl Store {
         flags: u64,
         session: Uuid,
         change: &mut Change,
-    ) -> Result<(), NotLocked> {
+    ) -> Result<(), LockError> {
         if self.sessions.get(session).is_none() {
-            return Err(NotLocked::NoSession);
+            return Err(LockError::NoSession);
         }
         let lock = self.lock_of(key);
         let lock = match lock.session {
             Some(holder) if holder == session => lock,
-            Some(_) => return Err(NotLocked::Held),
-            None if self.delays.hold(key, self.time_ms) => return Err(NotLocked::Delayed),
+            Some(_) => return Err(LockError::Held),
+            None if self.delays.is_delayed(key, self.time_ms) => return Err(LockError::Delayed),
             None => Lock { session: Some(session), index: lock.index.saturating_add(1) },
         };
         self.put_key(key, value, flags, lock, change);
@@ -217,7 +220,7 @@ impl Store {
     }
 
     /// Refuses a sequencer whose lock has been released or passed to another holder.
-    pub(super) fn fence(&self, sequencer: &Sequencer) -> Result<(), Refusal> {
+    pub(super) fn check_fence(&self, sequencer: &Sequencer) -> Result<(), Refusal> {
         let Sequencer { key, lock_index, session } = sequencer;
         let lock = self.lock_of(key);
         if lock == (Lock { session: Some(*session), index: *lock_index }) {

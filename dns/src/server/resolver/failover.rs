@@ -4,6 +4,7 @@
 //! head start, and its first response ends that. It may also just be slow, so a response that overtakes it is provisional.
 
 use super::exchange;
+use crate::lock;
 use crate::message::Transport;
 use crate::server::rng;
 use crate::settings::Recursors;
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -57,7 +58,7 @@ impl Drop for Attempt {
 }
 
 impl Failover {
-    /// The first response that says that the name exists, or that it does not.
+    /// The first NOERROR or NXDOMAIN response.
     pub(super) async fn query(
         &self,
         request: &Message,
@@ -82,7 +83,9 @@ impl Failover {
                     query.await
                 });
                 let early = timeout(HEAD_START, &mut probe).await;
-                probes.extend(early.is_err().then_some(probe));
+                if early.is_err() {
+                    probes.push(probe);
+                }
                 early.ok().and_then(Result::ok).flatten()
             } else {
                 skipped.push(query);
@@ -108,13 +111,14 @@ impl Failover {
     }
 
     fn health(&self, server: SocketAddr, transport: Transport, recursors: &Recursors) -> Arc<Health> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         known.retain(|(server, _), _| recursors.servers.contains(server));
         Arc::clone(known.entry((server, transport)).or_default())
     }
 }
 
-/// The response to give while an earlier recursor has not responded: its own, if that still comes in time.
+/// Chooses the response while a preferred recursor has not responded. If `response` is negative, that recursor gets
+/// more time. Otherwise, or after that time, `response` is used with a short TTL.
 async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option<Message>>>) -> Message {
     if response.answers.is_empty()
         && let Some(probe) = probe
@@ -122,7 +126,9 @@ async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option
     {
         return preferred;
     }
-    super::records(&mut response).for_each(|record| record.ttl = record.ttl.min(PROVISIONAL_TTL));
+    for record in super::records(&mut response) {
+        record.ttl = record.ttl.min(PROVISIONAL_TTL);
+    }
     response
 }
 
