@@ -2,7 +2,7 @@
 
 use super::manager;
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+pub use nix::unistd::Pid;
 use std::io;
 use tokio::process::{Child, Command};
 

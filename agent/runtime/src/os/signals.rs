@@ -1,6 +1,6 @@
 //! Receives a set of signals.
 
-use nix::sys::signal::Signal;
+pub use nix::sys::signal::Signal;
 use std::io;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
