@@ -1,6 +1,6 @@
 //! `agent`: reads the configuration and starts the runtime.
 
-use super::host;
+use super::os::host;
 use super::verb::{Failure, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;

@@ -1,7 +1,8 @@
 //! `validate`: reads the configuration as the agent would, but starts nothing.
 
+use super::os::host;
 use super::verb::{Failure, Output, World};
-use super::{agent, argv, host, watches};
+use super::{agent, argv, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;

@@ -2,7 +2,8 @@
 //! that it would join.
 
 use super::report::{Finding, Report};
-use crate::cli::{agent, host, watches};
+use crate::cli::os::host;
+use crate::cli::{agent, watches};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};

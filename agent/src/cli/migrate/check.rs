@@ -3,9 +3,10 @@
 
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::format::{self, Format};
+use crate::cli::os::host;
 use crate::cli::progress::Progress;
+use crate::cli::validate;
 use crate::cli::verb::{Failure, Output, World};
-use crate::cli::{host, validate};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_catalog::Store;
 use lictor_catalog::mesh::Kind;

@@ -3,7 +3,7 @@
 use super::{Error, endpoint};
 use crate::cli::args::{word, words};
 use crate::cli::client::Client;
-use crate::cli::host;
+use crate::cli::os::host;
 use crate::cli::verb::Failure;
 use clap::ArgMatches;
 use lictor_catalog::model::ServiceKind;
