@@ -1,5 +1,6 @@
 //! The service definition that a sidecar registers: the user's, with defaults and the sidecar's own check.
 
+use crate::os;
 use crate::settings::UpstreamSpec;
 use lictor_base::json::same;
 use lictor_base::time::format_duration;
@@ -136,14 +137,10 @@ impl Definition {
 
     /// Whether a program on this machine listens on the service's port or, as only Linux shows, still has connections there.
     pub(crate) async fn is_serving(&self) -> bool {
-        let [Ok(ipv4), ipv6] = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string) else {
-            return self.accepts_on(lictor_catalog::mesh::or(&self.address, "localhost")).await;
-        };
-        let port = format!(":{:04X}", self.port);
-        (ipv4 + &ipv6.unwrap_or_default()).lines().any(|line| {
-            // The states are ESTABLISHED and LISTEN.
-            matches!(Vec::from_iter(line.split_whitespace())[..], [_, local, _, "01" | "0A", ..] if local.ends_with(&port))
-        })
+        match os::tcp::is_port_active(self.port) {
+            Some(is_active) => is_active,
+            None => self.accepts_on(lictor_catalog::mesh::or(&self.address, "localhost")).await,
+        }
     }
 
     pub(crate) async fn accepts_on(&self, ip: &str) -> bool {

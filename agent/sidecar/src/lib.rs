@@ -17,6 +17,7 @@ mod failover;
 mod mesh;
 mod metrics;
 mod options;
+mod os;
 mod program;
 mod proxy;
 mod registration;

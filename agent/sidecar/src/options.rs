@@ -2,7 +2,7 @@
 
 use crate::settings::{Settings, UpstreamSpec};
 use lictor_base::time::parse_duration;
-use nix::sys::signal::Signal;
+use lictor_runtime::os::signals::Signal;
 use std::time::Duration;
 
 /// Long enough for one retransmitted SYN.

@@ -1,14 +1,12 @@
 //! The supervised program and its process group.
 
 use crate::error::Error;
+use crate::os::{self, executable};
 use lictor_runtime::os::limits::{self, OpenFiles};
-use lictor_runtime::os::{process, watchdog};
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::{AccessFlags, Pid, access, getpgid, getpgrp};
-use std::fs::File;
-use std::io::{self, IsTerminal as _, Read as _};
-use std::os::unix::process::ExitStatusExt as _;
+use lictor_runtime::os::process::{self, Pid};
+use lictor_runtime::os::signals::Signal;
+use lictor_runtime::os::watchdog;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -27,17 +25,14 @@ impl Program {
     /// `None` for an empty command. `open_files` are the limits to restore for the program.
     pub(crate) fn find(command: &[String], open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
         let Some((name, arguments)) = command.split_first() else { return Ok(None) };
-        let path = if name.contains('/') {
-            executable(Path::new(name)).map_err(|source| Error::Program { program: name.clone(), source })?;
+        let path = if executable::is_path(name) {
+            executable::check(Path::new(name)).map_err(|source| Error::Program { program: name.clone(), source })?;
             PathBuf::from(name)
         } else {
-            // Without PATH, this is where the C library looks.
-            let directories = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-            let mut paths = std::env::split_paths(&directories).map(|directory| directory.join(name));
-            paths.find(|path| executable(path).is_ok()).ok_or_else(|| Error::ProgramNotFound(name.clone()))?
+            executable::search(name).ok_or_else(|| Error::ProgramNotFound(name.clone()))?
         };
-        if let Some(interpreter) = interpreter(&path)
-            && let Err(source) = executable(Path::new(&interpreter))
+        if let Some(interpreter) = executable::interpreter(&path)
+            && let Err(source) = executable::check(Path::new(&interpreter))
         {
             return Err(Error::Interpreter { program: name.clone(), interpreter, source });
         }
@@ -53,31 +48,17 @@ impl Program {
         // foreground group can read from a terminal.
         let has_group = !io::stdin().is_terminal();
         if has_group {
-            command.process_group(0);
+            os::process::use_own_group(&mut command);
         }
         let process = command.kill_on_drop(true).spawn().map_err(failed)?;
         let group = process::pid(&process).filter(|_| has_group);
-        let watchdog = group.map(|group| watchdog::start(group, grace)).transpose();
-        let warn = |error: &io::Error| tracing::warn!("if the sidecar is killed, the program will go on: {error}");
-        Ok(Child { process, group, descendants: Vec::new(), _watchdog: watchdog.inspect_err(warn).unwrap_or_default() })
+        let watchdog = group.and_then(|group| {
+            watchdog::start(group, grace)
+                .inspect_err(|error| tracing::warn!("if the sidecar is killed, the program will go on: {error}"))
+                .ok()
+        });
+        Ok(Child { process, group, descendants: Vec::new(), _watchdog: watchdog })
     }
-}
-
-fn executable(path: &Path) -> io::Result<()> {
-    // As for `exec`, only a regular file will do.
-    if !path.metadata()?.is_file() {
-        return Err(Errno::EACCES.into());
-    }
-    Ok(access(path, AccessFlags::X_OK)?)
-}
-
-/// What the first line of a script names. A carriage return is part of that name, as it is for the kernel.
-fn interpreter(script: &Path) -> Option<String> {
-    let mut start = [0; 256];
-    let length = File::open(script).ok()?.read(&mut start).ok()?;
-    let line = start[..length].strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
-    let name = line.split(|byte| b" \t".contains(byte)).find(|word| !word.is_empty())?;
-    String::from_utf8(name.to_vec()).ok()
 }
 
 pub(crate) struct Child {
@@ -92,15 +73,14 @@ impl Child {
     /// The exit code, which is 128 plus the signal's number if a signal ended the program.
     pub(crate) async fn wait(&mut self) -> Result<u8, Error> {
         let status = self.process.wait().await.map_err(Error::system("wait for the program"))?;
-        let code = status.code().or_else(|| Some(128 + status.signal()?));
-        Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
+        Ok(os::process::exit_code(status))
     }
 
     /// Signals only the main process, which decides what its workers do.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = process::pid(&self.process) {
             // It may have exited meanwhile.
-            let _ = kill(pid, signal);
+            os::process::signal(pid, Some(signal));
         }
     }
 
@@ -108,9 +88,7 @@ impl Child {
     pub(crate) fn stop(&mut self, signal: Signal) {
         let mut parents = Vec::from_iter(process::pid(&self.process).filter(|_| self.group.is_none()));
         while let Some(pid) = parents.pop() {
-            // Only Linux has this file.
-            let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-            parents.extend(children.split_whitespace().flat_map(str::parse).map(Pid::from_raw));
+            parents.extend(os::process::children(pid));
             self.descendants.push(pid);
         }
         self.signal(signal);
@@ -138,8 +116,11 @@ impl Child {
 
     /// Returns whether the group has a process.
     fn signal_group(&self, signal: Option<Signal>) -> bool {
-        let members = self.descendants.iter().filter(|pid| getpgid(Some(**pid)) == Ok(getpgrp()));
-        members.flat_map(|pid| kill(*pid, signal)).count() > 0
-            || self.group.is_some_and(|group| killpg(group, signal).is_ok())
+        let mut is_reached = false;
+        // A pid that is no longer in our group may have been reused by an unrelated process.
+        for &pid in self.descendants.iter().filter(|pid| os::process::is_in_our_group(**pid)) {
+            is_reached |= os::process::signal(pid, signal);
+        }
+        is_reached || self.group.is_some_and(|group| os::process::signal_group(group, signal))
     }
 }

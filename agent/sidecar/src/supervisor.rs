@@ -10,8 +10,10 @@ use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::{Instant, format_duration};
 use lictor_runtime::os::clock;
+use lictor_runtime::os::signals::Signal::{
+    self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH,
+};
 use lictor_runtime::os::signals::{self, Signals};
-use nix::sys::signal::Signal::{self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 use std::io::IsTerminal as _;
 use std::pin::{Pin, pin};
 use std::time::Duration;

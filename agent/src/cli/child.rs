@@ -1,12 +1,10 @@
 //! Runs a program named on the command line, with this process's terminal and signals.
 
+use super::os;
 use lictor_base::cause::cause;
-use lictor_runtime::os::process;
-use lictor_runtime::os::signals::Signals;
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::Pid;
+use lictor_runtime::os::process::{self, Pid};
+use lictor_runtime::os::signals::{Signal, Signals};
 use std::io;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
@@ -35,10 +33,7 @@ pub(crate) enum Input {
 impl Program {
     fn command(&self) -> Command {
         if self.shell {
-            let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty());
-            let mut command = Command::new(shell.unwrap_or_else(|| "/bin/sh".into()));
-            command.arg("-c").arg(self.words.join(" "));
-            return command;
+            return os::process::shell_command(&self.words.join(" "));
         }
         let (program, arguments) = self.words.split_first().map_or(("", &[][..]), |(first, rest)| (first, rest));
         let mut command = Command::new(program);
@@ -57,7 +52,7 @@ impl Program {
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),
             Input::Ours => command.stdin(Stdio::inherit()),
-            Input::Nothing => command.stdin(Stdio::null()).process_group(0),
+            Input::Nothing => os::process::use_own_group(command.stdin(Stdio::null())),
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
@@ -95,27 +90,6 @@ impl Program {
     }
 }
 
-/// How a program ended, in Go's words, which Consul prints.
-pub(crate) fn outcome(status: ExitStatus) -> String {
-    let signal = match status.signal().map(Signal::try_from) {
-        None => return format!("exit status {}", status.code().unwrap_or_default()),
-        Some(Ok(signal)) => signal,
-        Some(Err(_unknown)) => return format!("signal {}", status.signal().unwrap_or_default()),
-    };
-    let word = match signal {
-        Signal::SIGHUP => "hangup",
-        Signal::SIGINT => "interrupt",
-        Signal::SIGQUIT => "quit",
-        Signal::SIGABRT => "aborted",
-        Signal::SIGKILL => "killed",
-        Signal::SIGSEGV => "segmentation fault",
-        Signal::SIGPIPE => "broken pipe",
-        Signal::SIGTERM => "terminated",
-        other => return format!("signal: {other}"),
-    };
-    format!("signal: {word}")
-}
-
 /// How a program ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
@@ -143,7 +117,11 @@ impl Running {
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid {
             // It may have ended meanwhile, and then needs no signal.
-            let _ = if self.leads_group { killpg(pid, signal) } else { kill(pid, signal) };
+            let _ = if self.leads_group {
+                os::process::signal_group(pid, signal)
+            } else {
+                os::process::signal(pid, signal)
+            };
         }
     }
 
@@ -165,19 +143,4 @@ impl Running {
 /// Begins to receive the signals that are passed on to a program.
 pub(crate) fn signals() -> io::Result<Signals> {
     Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_end_is_told_as_go_tells_it() {
-        let check = |raw: i32, expected: &str| assert_eq!(outcome(ExitStatus::from_raw(raw)), expected);
-        check(0, "exit status 0");
-        check(3 << 8, "exit status 3");
-        check(15, "signal: terminated");
-        check(9, "signal: killed");
-        check(10, "signal: SIGUSR1");
-    }
 }

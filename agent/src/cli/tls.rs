@@ -2,16 +2,15 @@
 
 use super::args::{is_on, text, texts, word, words};
 use super::verb::{Failure, Output, World};
+use crate::cli::os;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
 use lictor_pki::PrivateKey;
 use lictor_runtime::os::clock;
-use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 /// A server's certificate gives access to everything.
@@ -167,7 +166,7 @@ fn free(files: [&str; 2]) -> Result<(), Failure> {
 
 /// Writes a new file. One that is there stays as it is.
 pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), Failure> {
-    let made = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let made = os::fs::options_with_mode(mode).write(true).create_new(true).open(path);
     let written = made.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| Failure::Refused(format!("cannot write {}: {}", path.display(), cause(&error))))
 }

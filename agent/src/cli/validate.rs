@@ -1,6 +1,6 @@
 //! `validate`: reads the configuration as the agent would, but starts nothing.
 
-use super::os::host;
+use super::os::{self, host};
 use super::verb::{Failure, Output, World};
 use super::{agent, argv, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -59,11 +59,11 @@ fn check_agent(pid: u32) -> Result<(), Failure> {
 fn arguments_of(pid: u32) -> Result<AgentArgs, Failure> {
     let unreadable =
         |error| Failure::Refused(format!("-pid={pid}: cannot read the process in /proc: {}", cause(&error)));
-    let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).map_err(unreadable)?;
-    // Only the agent's user may follow this link, and only with the agent's capabilities. Absolute paths do not need it.
-    let _ = std::env::set_current_dir(format!("/proc/{pid}/cwd"));
+    let command_line = os::process::command_line(pid).map_err(unreadable)?;
+    // This may be forbidden, which matters only if the agent's paths are relative.
+    let _ = os::process::enter_directory_of(pid);
     let root = super::root(|name| name == "agent");
-    let argv = argv::normalise(&root, line.split_terminator('\0').skip(1).map(str::to_owned));
+    let argv = argv::normalise(&root, command_line.into_iter().skip(1));
     let matches = super::parse(&root, &argv).ok();
     let matches = matches.as_ref().and_then(|matches| matches.subcommand_matches("agent"));
     let matches = matches.ok_or_else(|| Failure::Refused(format!("-pid={pid}: the process is not `lictor agent`")))?;

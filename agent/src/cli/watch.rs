@@ -1,9 +1,10 @@
 //! `watch`: shows a part of the catalog once, or runs a program whenever it changes. It prints by itself, because it
 //! does not end.
 
-use super::child::{self, Ended, Program, outcome};
+use super::child::{self, Ended, Program};
 use super::client;
 use super::client::{Client, ClientError, escape};
+use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -257,7 +258,7 @@ async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: S
             // A signal that stops the program also stops this process.
             Ended { asked: true, .. } => return Ok(Output::default()),
             Ended { status, .. } if status.success() => {}
-            Ended { status, .. } => return Err(failed(&outcome(status))),
+            Ended { status, .. } => return Err(failed(&describe_exit(status))),
         }
     }
 }

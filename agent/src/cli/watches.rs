@@ -1,8 +1,9 @@
 //! `watches` of the configuration: the agent queries its own HTTP API, and passes changes to a program or an HTTP
 //! address.
 
-use super::child::{self, Program, outcome};
+use super::child::{self, Program};
 use super::client::{Client, Options, causes};
+use super::os::process::describe_exit;
 use super::verb::Failure;
 use super::watch::{self, Seen, Wanted};
 use clap::Command;
@@ -214,7 +215,7 @@ impl Handler {
                 let mut signals = child::signals().map_err(|error| cause(&error))?;
                 let ran = program.run(("CONSUL_INDEX", index), payload.as_bytes(), &mut signals).await;
                 let status = ran.map_err(|error| cause(&error))?.status;
-                if status.success() { Ok(()) } else { Err(outcome(status)) }
+                if status.success() { Ok(()) } else { Err(describe_exit(status)) }
             }
             Self::Http { client, method, url } => {
                 let request = client.request(method.clone(), url.clone()).header("X-Consul-Index", index).body(payload);

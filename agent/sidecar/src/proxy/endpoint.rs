@@ -6,6 +6,7 @@ use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
 use crate::options::UpstreamOptions;
+use crate::os;
 use futures_util::future::Either;
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
@@ -41,7 +42,6 @@ const IDLE_MAX: usize = 1024;
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 /// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
-#[cfg(target_os = "linux")]
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection, unless the instance allows fewer.
 const STREAMS_MAX: usize = 100;
@@ -79,9 +79,8 @@ pub(super) enum Sender {
 }
 
 pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
-    // With megabytes waiting in the socket, a slow reader would look idle. Not every kernel has the option.
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(128 << 10);
+    // With megabytes waiting in the socket, a slow reader would look idle.
+    os::tcp::limit_unsent_bytes(socket, 128 << 10);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)
 }
@@ -204,8 +203,7 @@ impl Endpoint {
         }
         let stream = self.connect().await.map_err(|error| error.source);
         let stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
-        #[cfg(target_os = "linux")]
-        SockRef::from(stream.socket()).set_tcp_user_timeout(Some(ACKNOWLEDGEMENT_TIMEOUT))?;
+        os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(Some(self.options.ping_interval).filter(|interval| !interval.is_zero()))

@@ -1,13 +1,13 @@
 //! The directory of a recording, and the archive made from it. Only their owner can read them.
 
+use crate::cli::os;
 use crate::cli::verb::Failure;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lictor_base::cause::cause;
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// A new directory, and the archive to be made from it.
@@ -44,7 +44,7 @@ impl Bundle {
         }
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
         let made = parent.map_or(Ok(()), fs::create_dir_all);
-        match made.and_then(|()| DirBuilder::new().mode(0o700).create(&directory)) {
+        match made.and_then(|()| os::fs::create_private_dir(&directory)) {
             Ok(()) => Ok(Self { directory, name, archive }),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 Err(refused(format!("output directory already exists: {}", directory.display())))
@@ -69,7 +69,7 @@ impl Bundle {
     /// # Errors
     /// When it cannot be created.
     pub(super) fn file(&self, name: &str) -> io::Result<File> {
-        OpenOptions::new().write(true).create_new(true).mode(0o600).open(self.directory.join(name))
+        os::fs::private_options().write(true).create_new(true).open(self.directory.join(name))
     }
 
     /// If an archive is wanted, packs the directory into it, and removes the directory once the archive is safely on
@@ -86,12 +86,12 @@ impl Bundle {
             return Err(error);
         }
         let parent = archive.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()?;
+        os::fs::Directory::open(parent.unwrap_or_else(|| Path::new(".")))?.sync()?;
         fs::remove_dir_all(&self.directory)
     }
 
     fn pack(&self, path: &Path) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        let file = os::fs::private_options().write(true).create(true).truncate(true).open(path)?;
         let mut tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         tar.append_dir_all(&self.name, &self.directory)?;
         tar.into_inner()?.finish()?.sync_all()

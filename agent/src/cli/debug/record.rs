@@ -7,9 +7,9 @@ use crate::cli::client::{Client, ClientError};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::time::format_duration;
 use lictor_runtime::os::clock;
+use lictor_runtime::os::signals::{Signal, Signals};
 use std::io::{self, Write as _};
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 /// Maximum time by which the last interval may exceed the whole duration.
@@ -67,8 +67,7 @@ impl Recorder<'_> {
     /// # Errors
     /// Errors of writing.
     pub(super) async fn record(&self) -> io::Result<Ended> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
+        let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM])?;
         let all = async {
             self.once().await?;
             if self.wants(Target::Metrics) || self.wants(Target::Logs) {
@@ -78,8 +77,7 @@ impl Recorder<'_> {
         };
         tokio::select! {
             ended = all => ended,
-            _ = interrupt.recv() => Ok(Ended::Early),
-            _ = terminate.recv() => Ok(Ended::Early),
+            _ = stop.next() => Ok(Ended::Early),
         }
     }
 

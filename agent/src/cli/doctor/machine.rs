@@ -2,7 +2,7 @@
 //! that it would join.
 
 use super::report::{Finding, Report};
-use crate::cli::os::host;
+use crate::cli::os::{self, host};
 use crate::cli::{agent, watches};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
@@ -15,7 +15,6 @@ use lictor_runtime::net::sockets::Sockets;
 use lictor_runtime::net::{gossip, join};
 use lictor_runtime::storage::{datadir, keyring, tokens};
 use lictor_runtime::tls::{self, Tls};
-use nix::unistd::{AccessFlags, access};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -87,9 +86,9 @@ fn data_directory(dir: &Path, report: &mut Report) {
     report.unexamined("Whether the files in the data directory are intact. The agent checks them when it starts, and logs the remedy.");
     // The agent creates what is missing.
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
-    let problem = match access(existing, AccessFlags::W_OK | AccessFlags::X_OK) {
+    let problem = match os::fs::check_writable(existing) {
         _ if !existing.is_dir() => "is not a directory".to_owned(),
-        Err(errno) => format!("is not writable for this user: {}", cause(&errno.into())),
+        Err(error) => format!("is not writable for this user: {}", cause(&error)),
         Ok(()) => return,
     };
     let remedy =

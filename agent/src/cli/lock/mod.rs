@@ -3,17 +3,18 @@
 pub(super) mod hold;
 pub(super) mod slots;
 
-use super::child::{self, Input, Program, Running, outcome};
+use super::child::{self, Input, Program, Running};
 use super::client;
 use super::client::{Client, ClientError};
+use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use hold::{Holder, LockError};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
+use lictor_runtime::os::signals::Signal;
 use lictor_runtime::os::signals::Signals;
-use nix::sys::signal::Signal;
 use slots::Slots;
 use std::fmt::Display;
 use std::future::Future;
@@ -205,12 +206,12 @@ async fn hold_for(
         return Ok(Output::default());
     }
     let code = if wanted.child_exit_code { 2 } else { 0 };
-    Ok(Output::complaint(format_args!("Error running handler: {}", outcome(ended)), code))
+    Ok(Output::complaint(format_args!("Error running handler: {}", describe_exit(ended)), code))
 }
 
 async fn stop(wanted: &Wanted, running: &mut Running, signal: Signal) -> Result<std::process::ExitStatus, Failure> {
     let status = running.stop(signal, GRACE).await.map_err(failed("Error running handler"))?;
-    wanted.say(format_args!("Child terminated: {}", outcome(status)));
+    wanted.say(format_args!("Child terminated: {}", describe_exit(status)));
     Ok(status)
 }
 

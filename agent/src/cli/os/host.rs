@@ -5,19 +5,47 @@ use lictor_config::{Flag, Host, Interface};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+
+/// An address that is reserved for documentation (RFC 5737), so that only the default route leads to it.
+const UNROUTED_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
 /// The host's name and the addresses of all interfaces. Whatever cannot be determined is left empty, and `config`
 /// reports it if it matters.
 pub(crate) fn gather() -> Host {
-    let hostname = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let route = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-    let default = default_interface(&route);
-    let interfaces = getifaddrs().into_iter().flatten().filter_map(|found| interface(found, default));
-    Host { hostname, interfaces: interfaces.collect() }
+    let mut interfaces = interfaces();
+    let default = match std::fs::read_to_string("/proc/net/route") {
+        Ok(routes) => default_interface(&routes).map(str::to_owned),
+        // Only Linux has that file.
+        Err(_) => interface_towards(UNROUTED_ADDRESS, &interfaces),
+    };
+    for interface in &mut interfaces {
+        interface.default = default.as_ref() == Some(&interface.name);
+    }
+    Host { hostname: name(), interfaces }
 }
 
-fn interface(found: InterfaceAddress, default: Option<&str>) -> Option<Interface> {
+/// The host's name, or an empty string if it cannot be determined.
+pub(crate) fn name() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// One element for each address. None is marked as the default yet.
+fn interfaces() -> Vec<Interface> {
+    getifaddrs().into_iter().flatten().filter_map(interface).collect()
+}
+
+/// The name of the interface whose address the system would use to reach `destination`. Connecting a UDP socket
+/// selects a route, but sends nothing.
+fn interface_towards(destination: SocketAddr, interfaces: &[Interface]) -> Option<String> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect(destination).ok()?;
+    let source = socket.local_addr().ok()?.ip();
+    let interface = interfaces.iter().find(|interface| interface.network.addr() == source)?;
+    Some(interface.name.clone())
+}
+
+fn interface(found: InterfaceAddress) -> Option<Interface> {
     let address = ip(found.address.as_ref()?)?;
     let netmask = found.netmask.as_ref().and_then(ip);
     let network =
@@ -30,8 +58,7 @@ fn interface(found: InterfaceAddress, default: Option<&str>) -> Option<Interface
         (InterfaceFlags::IFF_MULTICAST, Flag::Multicast),
     ];
     let flags = flags.into_iter().filter(|(bit, _)| found.flags.contains(*bit)).map(|(_, flag)| flag).collect();
-    let default = default == Some(found.interface_name.as_str());
-    Some(Interface { name: found.interface_name, network, flags, default })
+    Some(Interface { name: found.interface_name, network, flags, default: false })
 }
 
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
@@ -54,7 +81,7 @@ fn default_interface(routes: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::default_interface;
+    use super::*;
 
     #[test]
     fn the_default_route_is_the_one_to_anywhere_that_costs_least() {
@@ -64,5 +91,18 @@ mod tests {
                       eth0\t00000B0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n";
         assert_eq!(default_interface(routes), Some("eth0"));
         assert_eq!(default_interface(""), None);
+    }
+
+    #[test]
+    fn the_interface_of_a_route_is_found_without_sending_anything() {
+        let peer = UdpSocket::bind("127.0.0.1:0").expect("bound");
+        let destination = peer.local_addr().expect("bound");
+        let interfaces = interfaces();
+        let loopback =
+            interfaces.iter().find(|interface| interface.flags.contains(&Flag::Loopback)).expect("a loopback");
+        assert_eq!(interface_towards(destination, &interfaces), Some(loopback.name.clone()));
+        assert_eq!(interface_towards(destination, &[]), None);
+        peer.set_nonblocking(true).expect("set");
+        assert!(peer.recv(&mut [0]).is_err());
     }
 }

@@ -1,3 +1,5 @@
 //! The commands' direct use of the operating system, one file for each subject. The rest of `cli` is portable.
 
+pub(super) mod fs;
 pub(super) mod host;
+pub(super) mod process;

@@ -1,13 +1,13 @@
 //! Reads and writes files, so that the agent's user can read them and no other user can read a secret.
 
+use crate::cli::os;
 use crate::cli::tls::create;
 use crate::cli::verb::Failure;
 use lictor_base::cause::cause;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 /// The files of an agent.
@@ -47,7 +47,7 @@ pub(super) fn json<T: Serialize>(value: &T) -> String {
 
 /// Creates a directory for its owner alone, unless it exists.
 pub(super) fn make_dir(dir: &Path) -> Result<(), Failure> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("make", dir))
+    os::fs::create_private_dir_all(dir).map_err(cannot("make", dir))
 }
 
 /// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and
@@ -58,15 +58,7 @@ pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(),
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
     let _ = fs::remove_file(&temporary);
     create(&temporary, PRIVATE, text)?;
-    // Only root can give a file away.
-    let is_owned = chown(&temporary, Some(model.uid()), Some(model.gid())).is_ok();
-    let mode = match model.mode() & 0o777 {
-        existing if is_owned && model.is_file() => existing,
-        // The package's directory is open to the agent's group alone.
-        0o750 if is_owned => mode | 0o040,
-        _ => mode,
-    };
-    fs::set_permissions(&temporary, Permissions::from_mode(mode))
+    os::fs::inherit_permissions(&temporary, &model, mode)
         .and_then(|()| fs::rename(&temporary, &path))
         .map_err(cannot("write", &path))
 }

@@ -3,6 +3,7 @@
 use super::flags::{Flags, usage};
 use crate::cli::agent;
 use crate::cli::args::text;
+use crate::cli::os;
 use crate::cli::secure::invitation::Invitation;
 use crate::cli::verb::Failure;
 use clap::Command;
@@ -14,8 +15,6 @@ use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::storage::datadir::random_uuid;
 use lictor_runtime::telemetry::log::SetLevel;
 use lictor_runtime::telemetry::monitor::Monitor;
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -132,7 +131,7 @@ impl TemporaryDir {
         let parent = std::env::temp_dir();
         let created = random_uuid().and_then(|id| {
             let path = parent.join(format!("lictor-sidecar-{id}"));
-            DirBuilder::new().mode(0o700).create(&path).map(|()| Self(path))
+            os::fs::create_private_dir(&path).map(|()| Self(path))
         });
         created.map_err(|error| {
             let parent = parent.display();

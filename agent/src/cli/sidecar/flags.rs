@@ -2,6 +2,7 @@
 
 use super::embedded;
 use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::os;
 use crate::cli::verb::Failure;
 use crate::cli::{client, services};
 use clap::parser::ValueSource;
@@ -9,10 +10,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
+use lictor_runtime::os::signals::Signal;
 use lictor_sidecar::{
     ConnectOptions, Definition, MeshProxy, Options, Protocol, ServiceOptions, Settings, Timer, UpstreamSpec,
 };
-use nix::sys::signal::Signal;
 use serde_json::{Map, Value};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroUsize};
@@ -333,8 +334,7 @@ impl Flags<'_> {
             connect,
             ..self.check_options()?
         };
-        let hostname = nix::unistd::gethostname().unwrap_or_default();
-        let definition = Definition::new(file.unwrap_or_default(), &options, &hostname.to_string_lossy());
+        let definition = Definition::new(file.unwrap_or_default(), &options, &os::host::name());
         definition.map(Some).map_err(|error| Failure::Usage(error.to_string()))
     }
 

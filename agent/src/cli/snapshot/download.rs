@@ -1,14 +1,14 @@
 //! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
 
 use crate::cli::client::{Client, ClientError};
+use crate::cli::os;
 use crate::cli::progress::Progress;
 use crate::cli::verb::Failure;
 use lictor_base::cause::cause;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, BufReader, Seek as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,14 +50,14 @@ impl Unverified {
         path.push(UNVERIFIED);
         // A leftover may be a link, or readable by others.
         let _ = fs::remove_file(&path);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        let file = os::fs::private_options().read(true).write(true).create_new(true).open(&path)?;
         Ok((Self(path.into()), file))
     }
 
     fn rename(self, target: &Path) -> io::Result<()> {
         fs::rename(&self.0, target)?;
         // A directory that may only be written cannot be opened.
-        File::open(target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync_all())
+        os::fs::Directory::open(&target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync())
     }
 }
 

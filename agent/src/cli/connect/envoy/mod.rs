@@ -7,6 +7,7 @@ mod stats;
 
 use crate::cli::args::{is_on, text, texts, word, words};
 use crate::cli::client::{self, Client, Options};
+use crate::cli::os;
 use crate::cli::verb::{Failure, Output, World};
 use bootstrap::{Bootstrap, Settings};
 use clap::{Arg, ArgMatches, Command};
@@ -199,7 +200,7 @@ fn configuration(
         datacenter: service["Datacenter"].as_str().unwrap_or_default(),
         token: options.token(),
         admin,
-        admin_log: word(matches, "admin-access-log-path").unwrap_or_else(|| "/dev/null".to_owned()),
+        admin_log: word(matches, "admin-access-log-path").unwrap_or_else(|| os::fs::NULL_DEVICE.to_owned()),
         ready,
         scrape_path: word(matches, "prometheus-scrape-path").unwrap_or_else(|| "/metrics".to_owned()),
         prometheus_backend: backend.transpose()?,
@@ -214,13 +215,8 @@ fn configuration(
     Ok(configuration)
 }
 
-/// Replaces this process with Envoy. The configuration is passed in memory, since it contains the token.
-#[cfg(target_os = "linux")]
+/// Replaces this process with Envoy. The configuration is passed in a file without a name, since it contains the token.
 fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<std::convert::Infallible> {
-    use nix::sys::memfd::{MFdFlags, memfd_create};
-    use std::os::fd::AsRawFd as _;
-    use std::os::unix::process::CommandExt as _;
-
     /// With any of these, the user manages hot restarts.
     const HOT_RESTART: [&str; 5] = [
         "--restart-epoch",
@@ -229,18 +225,12 @@ fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<
         "--parent-shutdown-time-s",
         "--disable-hot-restart",
     ];
-    let mut file = std::fs::File::from(memfd_create("envoy-bootstrap", MFdFlags::empty())?);
-    file.write_all(configuration)?;
+    let file = os::fs::InheritedFile::new("envoy-bootstrap", configuration)?;
     let mut command = std::process::Command::new(binary);
-    command.arg("--config-path").arg(format!("/dev/fd/{}", file.as_raw_fd()));
+    command.arg("--config-path").arg(file.path());
     // Otherwise two Envoys on one machine would share their memory region.
     if !arguments.iter().any(|argument| HOT_RESTART.iter().any(|option| argument.starts_with(option))) {
         command.arg("--disable-hot-restart");
     }
-    Err(command.args(arguments).exec())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn exec(_: &str, _: &[String], _: &[u8]) -> io::Result<std::convert::Infallible> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "Envoy is started only on Linux"))
+    Err(os::process::exec(command.args(arguments)))
 }

@@ -1,0 +1,131 @@
+//! File permissions, ownership and durability. Modes are Unix permission bits.
+
+use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::unistd::{AccessFlags, access};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
+use std::io::{self, Seek as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+/// The file that discards what is written to it.
+pub(crate) const NULL_DEVICE: &str = "/dev/null";
+
+/// Options with which a new file gets this mode.
+pub(crate) fn options_with_mode(mode: u32) -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(mode);
+    options
+}
+
+/// Options with which a new file is accessible only to its owner.
+pub(crate) fn private_options() -> OpenOptions {
+    options_with_mode(0o600)
+}
+
+/// Creates a directory that only its owner can access. Fails if it exists.
+pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)
+}
+
+/// Creates a directory and its parents, where they are missing, so that only their owner can access them.
+pub(crate) fn create_private_dir_all(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Fails unless this user may create files in the directory.
+pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
+    Ok(access(directory, AccessFlags::W_OK | AccessFlags::X_OK)?)
+}
+
+/// Gives a new file the owner and group of `model`: the file that it will replace, or else its directory. It gets the
+/// mode of the replaced file if that succeeds, and `mode` otherwise.
+pub(crate) fn inherit_permissions(path: &Path, model: &Metadata, mode: u32) -> io::Result<()> {
+    // Only root can give a file to another user.
+    let has_same_owner = chown(path, Some(model.uid()), Some(model.gid())).is_ok();
+    let mode = match model.mode() & 0o777 {
+        existing if has_same_owner && model.is_file() => existing,
+        // The package's directory is readable only by the agent's group, which must be able to read the file too.
+        0o750 if has_same_owner => mode | 0o040,
+        _ => mode,
+    };
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// A directory that is open in order to make changes to its entries durable.
+pub(crate) struct Directory(File);
+
+impl Directory {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+}
+
+/// A file without a name, which passes a secret to a program that this process executes.
+pub(crate) struct InheritedFile(File);
+
+impl InheritedFile {
+    /// The file is in memory where the system supports that. `label` shows in lists of open files.
+    pub(crate) fn new(label: &str, contents: &[u8]) -> io::Result<Self> {
+        let file = match memory_file(label) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => unlinked_file(label),
+            result => result,
+        };
+        Self::fill(file?, contents)
+    }
+
+    fn fill(mut file: File, contents: &[u8]) -> io::Result<Self> {
+        file.write_all(contents)?;
+        // On macOS, opening `/dev/fd/N` duplicates the descriptor, so the reader shares this offset.
+        file.rewind()?;
+        // Clears close-on-exec.
+        fcntl(&file, FcntlArg::F_SETFD(FdFlag::empty()))?;
+        Ok(Self(file))
+    }
+
+    /// Where the program can open the file.
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/dev/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn memory_file(label: &str) -> io::Result<File> {
+    use nix::sys::memfd::{MFdFlags, memfd_create};
+    Ok(memfd_create(label, MFdFlags::empty())?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn memory_file(_label: &str) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// A private temporary file, whose name is removed before anything is written to it.
+fn unlinked_file(label: &str) -> io::Result<File> {
+    let id = lictor_runtime::storage::datadir::random_uuid()?;
+    let path = std::env::temp_dir().join(format!("{label}-{id}"));
+    let file = private_options().read(true).write(true).create_new(true).open(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_reads_an_inherited_file_that_has_no_name() {
+        let preferred = InheritedFile::new("lictor-test", b"secret").expect("created");
+        let portable = InheritedFile::fill(unlinked_file("lictor-test").expect("created"), b"secret").expect("written");
+        assert_eq!(portable.0.metadata().expect("open").nlink(), 0);
+        for mut file in [preferred, portable] {
+            assert_eq!(file.0.stream_position().expect("open"), 0);
+            let output = std::process::Command::new("cat").arg(file.path()).output().expect("cat runs");
+            assert_eq!(output.stdout, b"secret");
+        }
+    }
+}
