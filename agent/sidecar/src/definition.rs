@@ -17,7 +17,8 @@ pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
 const HEARTBEAT_TTL: &str = "6s";
 /// The agent removes it this much later. Agents accept no shorter time.
 const REMOVAL_DELAY: &str = "1m";
-/// They tell this process's registration from that of a successor with the same id.
+/// The notes of the heartbeat check. They are unique to this process, which distinguishes its registration from that of
+/// a successor with the same id.
 pub(crate) static HEARTBEAT_NOTES: LazyLock<String> = LazyLock::new(|| {
     format!(
         "Fails when lictor sidecar stops without deregistering the service. Run {:x}.",
@@ -109,7 +110,9 @@ impl Definition {
         }
         // In the mesh, the program should not listen where others could bypass its proxy.
         let host = if options.connect.is_some() { "127.0.0.1" } else { host };
-        options.connect.iter().for_each(|connect| fields.add_proxy(connect, &id));
+        if let Some(connect) = &options.connect {
+            fields.add_proxy(connect, &id);
+        }
         for check in options.check_definitions()? {
             fields.push("Checks", check);
         }
@@ -214,11 +217,19 @@ impl Fields {
 
     fn apply(&mut self, options: &ServiceOptions) {
         for (key, text) in [("Name", &options.name), ("ID", &options.id), ("Address", &options.address)] {
-            text.iter().for_each(|text| self.set(key, text.as_str()));
+            if let Some(text) = text {
+                self.set(key, text.as_str());
+            }
         }
-        options.port.iter().for_each(|port| self.set("Port", *port));
-        options.tags.iter().for_each(|tag| self.push("Tags", tag.as_str().into()));
-        options.weight.iter().for_each(|weight| self.set("Weights", json!({"Passing": weight, "Warning": 1})));
+        if let Some(port) = options.port {
+            self.set("Port", port);
+        }
+        for tag in &options.tags {
+            self.push("Tags", tag.as_str().into());
+        }
+        if let Some(weight) = options.weight {
+            self.set("Weights", json!({"Passing": weight, "Warning": 1}));
+        }
         if let Some(zone) = &options.zone {
             let mut locality = Self::of(self.take("Locality"));
             locality.set("Zone", zone.as_str());
@@ -246,7 +257,9 @@ impl Fields {
             proxy.push("Upstreams", upstream);
         }
         sidecar.set("Proxy", proxy.0);
-        options.port.iter().for_each(|port| sidecar.set("Port", *port));
+        if let Some(port) = options.port {
+            sidecar.set("Port", port);
+        }
         // It replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
         sidecar.push("Checks", json!({"Name": format!("Connect Sidecar Aliasing {id}"), "AliasService": id}));
         connect.set("SidecarService", sidecar.0);

@@ -1,4 +1,4 @@
-//! Follows the instances of each upstream with blocking queries.
+//! Watches the instances of each upstream with blocking queries.
 
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
@@ -27,7 +27,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
-/// One response about an upstream.
+/// The result of one health query for an upstream.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Listing {
     pub(crate) index: u64,
@@ -155,13 +155,13 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
     }
 }
 
-/// Finds the sidecar's zone, and tells the upstreams.
+/// Finds the sidecar's zone, and sets it on the upstreams.
 pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &Proxy) {
     if settings.upstreams.is_empty() && settings.mesh.is_none() {
         return;
     }
     loop {
-        // Asked first, since an agent without a leader denies valid tokens too.
+        // Checked before the request, since an agent without a leader denies valid tokens too.
         let is_final = settings.zone.is_none() && settings.service.is_none() && knows_leader(agent).await;
         match zone(agent, settings).await {
             Ok(zone) => return proxy.set_zone(zone),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct Fallbacks(std::vec::IntoIter<Arc<Upstream>>);
 
-/// Starts with the first target that has instances and is not suspended. Without any instances, the first target
-/// will say why.
+/// Starts with the first target that has instances and is not suspended. If none has instances, returns the first
+/// target, whose error then explains why.
 pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Option<(Arc<Upstream>, Fallbacks)> {
     let mut targets = targets.peekable();
     let first = targets.next()?;
@@ -16,7 +16,7 @@ pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Op
         return Some((Arc::clone(first), Fallbacks::default()));
     }
     let mut usable: Vec<_> = [first].into_iter().chain(targets).filter(|target| target.size() > 0).cloned().collect();
-    // Failover comes before retention.
+    // A target with healthy instances is preferred to one that has only retained instances.
     usable.sort_by_cached_key(|target| !target.has_healthy());
     let position = usable.iter().position(|target| target.admits()).unwrap_or(0);
     let chosen = if usable.is_empty() { Arc::clone(first) } else { usable.remove(position) };
@@ -35,7 +35,8 @@ impl Fallbacks {
         Some(lease)
     }
 
-    /// As [`Self::advance`], when no instance of `current` has accepted a connection. Others then skip it for a while.
+    /// As [`Self::advance`], when no instance of `current` has accepted a connection. Also suspends `current`, so that
+    /// other requests skip it for a while.
     pub(crate) fn abandon(&mut self, current: &mut Arc<Upstream>) -> Option<Lease> {
         if !self.is_empty() {
             current.suspend();

@@ -37,13 +37,13 @@ pub struct Options {
     pub(crate) wait_timeout: Duration,
 }
 
-/// Those of one upstream. A duration of zero is no limit.
+/// The options of one upstream. A duration of zero means no limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UpstreamOptions {
     pub(crate) slow_start: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) response_timeout: Duration,
-    /// Whether that applies to gRPC calls, whose header may only come with their first message.
+    /// Whether `response_timeout` applies to gRPC calls, whose header may only come with their first message.
     pub(crate) limits_grpc: bool,
     pub(crate) idle_timeout: Duration,
     pub(crate) ping_interval: Duration,

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// An agent waits up to 3 s for the catalog before it responds.
 const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(4);
-/// Tells a sidecar's maintenance from an operator's.
+/// Distinguishes a sidecar's maintenance from an operator's.
 const DRAIN_REASON: &str = "lictor sidecar is draining this instance";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(crate) struct Registration<'a, A> {
     was_sent: bool,
     /// As it was last logged.
     is_healthy: Option<bool>,
-    /// That of the token with which the agent syncs the registration; `None` if it should be sent again.
+    /// The version of the token with which the agent syncs the registration; `None` if it should be sent again.
     token_version: Option<u64>,
     has_explained_address: bool,
 }
@@ -221,7 +221,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     async fn log_health(&mut self) -> Result<(), AgentError> {
         let Some(health) = self.health().await? else { return Ok(()) };
-        // A check that has not run yet is critical, and has nothing to say.
+        // A check that has not run yet is critical without any output, so the longest reason is the most useful.
         let failure =
             health.checks.iter().filter(|check| check.status == "critical").max_by_key(|check| check.reason().len());
         let is_healthy = Some(failure.is_none());

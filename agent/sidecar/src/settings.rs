@@ -1,4 +1,4 @@
-//! What a sidecar is asked to do.
+//! The settings of a sidecar.
 
 use crate::definition::Definition;
 use std::fmt;
@@ -12,7 +12,7 @@ pub struct Settings {
     pub command: Vec<String>,
     pub restart_on_failure: bool,
     pub service: Option<Definition>,
-    /// Time between leaving the answers and signalling the program.
+    /// Time between leaving service discovery and signalling the program.
     pub drain: Duration,
     /// Time between signalling the program and killing it.
     pub grace: Duration,

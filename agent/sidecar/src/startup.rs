@@ -1,4 +1,4 @@
-//! Finds mistakes before the program starts.
+//! Finds configuration errors before the program starts.
 
 use crate::definition::Definition;
 use crate::discovery;
@@ -70,7 +70,7 @@ pub(crate) async fn check<A: Agent>(
     })
 }
 
-/// Another datacenter that is away is no reason to put the rest off.
+/// An unreachable remote datacenter does not delay the start.
 async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
     if upstream.spec.datacenter.is_none() {
         return discovery::load(agent, upstream).await;

@@ -44,17 +44,16 @@ impl<'a> Events<'a> {
         let mut handled = vec![SIGTERM, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
         // At a terminal, these suspend the whole job, and SIGWINCH reports a new size.
         let has_terminal = std::io::stdin().is_terminal();
-        handled.extend([Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU].into_iter().filter(|_| !has_terminal));
+        if !has_terminal {
+            handled.extend([Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU]);
+        }
         let stop_signal = stop_signal.filter(|signal| !has_terminal || *signal != SIGWINCH);
         // Under `nohup`, a handler would keep the program from inheriting that SIGHUP is ignored.
-        handled.extend((!signals::is_ignored(SIGHUP)).then_some(SIGHUP));
-        let signals = Signals::new(&handled);
-        Ok(Self {
-            signals: signals.map_err(Error::system("handle signals"))?,
-            stop_signal,
-            agent_exit,
-            agent_failure: None,
-        })
+        if !signals::is_ignored(SIGHUP) {
+            handled.push(SIGHUP);
+        }
+        let signals = Signals::new(&handled).map_err(Error::system("handle signals"))?;
+        Ok(Self { signals, stop_signal, agent_exit, agent_failure: None })
     }
 
     async fn next(&mut self) -> Signal {
@@ -227,7 +226,7 @@ impl Supervisor<'_, '_> {
         }
     }
 
-    /// Waits for the data that the program has written, since it has seen no error for it.
+    /// Waits until the data that the program has written is delivered: its writes have succeeded, so it assumes that.
     pub(crate) async fn deliver(self) {
         let Some(deadline) = self.deadline else { return };
         tokio::select! {

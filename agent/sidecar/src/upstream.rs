@@ -39,7 +39,7 @@ struct State {
     balancer: Balancer<Arc<Endpoint>>,
     budget: RetryBudget,
     counters: Counters,
-    /// Of the last listing; 0 before the first.
+    /// The index of the last listing; 0 before the first.
     index: u64,
     /// The last lookup has succeeded.
     is_current: bool,
@@ -267,7 +267,7 @@ pub(crate) struct Lease {
 enum Progress {
     Waiting,
     Streaming,
-    /// With its word in the access log.
+    /// With its `result` in the access log.
     Ended(&'static str),
 }
 

@@ -31,7 +31,8 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             let has_several_addresses =
                 matches!(&error, ConfigError::NoAddress { candidates, .. } if candidates.len() > 1);
             let code = refuse(error.into());
-            // What is valid on another machine may become valid here with the next address.
+            // If the configuration would be valid on another machine, it may become valid once this one gets an
+            // address.
             manager::start_failed(|| !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok());
             code
         }
@@ -69,12 +70,11 @@ impl Configured for Followed {
         let refused = |refused| Reloaded { refused, ..Reloaded::default() };
         let mut read = self.sources.read_again(&host::gather()).map_err(|error| refused(error.texts()))?;
         let mut texts: Vec<String> = read.refused.iter().flat_map(ConfigError::texts).collect();
-        texts.extend(
-            self.watches
-                .as_mut()
-                .and_then(|watches| watches.follow(&read.config).err())
-                .map(|failure| failure.to_string()),
-        );
+        if let Some(watches) = &mut self.watches
+            && let Err(failure) = watches.follow(&read.config)
+        {
+            texts.push(failure.to_string());
+        }
         self.sources.accept(&mut read);
         Ok((read.config, Reloaded { applied: read.applied, needs_restart: read.restart, refused: texts }))
     }

@@ -1,9 +1,9 @@
-//! Flags with texts, and what was given for them.
+//! Helpers that declare flags and read their values.
 
 use super::verb::Failure;
 use clap::{Arg, ArgAction, ArgMatches};
 
-/// A flag with a text.
+/// A flag that takes a value.
 pub(crate) fn text(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
 }
@@ -13,7 +13,7 @@ pub(crate) fn texts(name: &'static str, value: &'static str, help: &'static str)
     text(name, value, help).action(ArgAction::Append)
 }
 
-/// The text of a flag, unless it is empty.
+/// The value of a flag, unless it is empty.
 pub(crate) fn word(matches: &ArgMatches, name: &str) -> Option<String> {
     matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned()
 }
@@ -30,7 +30,7 @@ pub(crate) fn required(matches: &ArgMatches, name: &str) -> Result<String, Failu
     word(matches, name).ok_or_else(|| Failure::Usage(format!("Missing required '-{name}' flag")))
 }
 
-/// The arguments after the flags. Commands check their number themselves, to refuse in Consul's words.
+/// The positional arguments. Commands check their number themselves, so that the errors are Consul's.
 pub(crate) fn operands(value: &'static str, help: &'static str) -> Arg {
     Arg::new("operands").value_name(value).help(help).action(ArgAction::Append)
 }

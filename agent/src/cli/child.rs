@@ -15,7 +15,7 @@ pub(crate) struct Program {
     pub(crate) words: Vec<String>,
     /// Pass the words to a shell, as one line.
     pub(crate) shell: bool,
-    /// Whether an agent runs it, whose service manager it must not see.
+    /// Whether an agent runs it. The variables of the agent's service manager are then removed.
     pub(crate) in_agent: bool,
 }
 

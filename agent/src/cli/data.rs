@@ -1,4 +1,4 @@
-//! Data that an argument gives: the word itself, a file's content (`@file`), or standard input (`-`).
+//! The data of an argument: its own text, a file's content (`@file`), or standard input (`-`).
 
 use lictor_base::cause::cause;
 use lictor_config::encoding::{NotText, decode};
@@ -13,7 +13,7 @@ pub(crate) enum Unread {
     Text(NotText),
 }
 
-/// As Go words it.
+/// The texts are those of Consul.
 impl std::fmt::Display for Unread {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -32,12 +32,12 @@ pub(crate) fn given(word: &str) -> Result<Vec<u8>, Unread> {
     }
 }
 
-/// As [`given`], of data that is text, however it was saved.
+/// As [`given`], decoded as text in any supported encoding.
 pub(crate) fn text_given(word: &str) -> Result<String, Unread> {
     decode(&given(word)?).map_err(Unread::Text)
 }
 
-/// As [`in_file`], of data that is text, however it was saved.
+/// As [`in_file`], decoded as text in any supported encoding.
 pub(crate) fn text_in_file(path: &str) -> Result<String, Unread> {
     decode(&in_file(path)?).map_err(Unread::Text)
 }

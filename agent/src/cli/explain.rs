@@ -63,7 +63,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
             };
             Output::complaint(format!("{fault} What it takes is told by: {path} -h"), 1)
         }
-        // The usage alone, as other programs print it: what the command is for was known when it was typed.
+        // Only the usage is printed, without the command's description, as other programs do.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let help = error.to_string();
             let usage = help.find("Usage:").map_or(help.as_str(), |start| &help[start..]);

@@ -61,7 +61,10 @@ pub(crate) fn indented(json: &str, indent: &str) -> String {
         out.push(c);
         match c {
             '"' => in_string = true,
-            '{' | '[' => (depth, was_opened) = (depth + 1, true),
+            '{' | '[' => {
+                depth += 1;
+                was_opened = true;
+            }
             ',' => new_line(&mut out, depth),
             ':' => out.push(' '),
             _ => {}

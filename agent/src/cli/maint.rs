@@ -4,7 +4,8 @@ use super::client;
 use super::format::{self, Format};
 use super::table::printable;
 use super::verb::{Failure, Output, World};
-use clap::{Arg, ArgMatches, Command};
+use crate::cli::args::text;
+use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, NODE_MAINTENANCE};
@@ -18,9 +19,6 @@ use std::fmt::Write;
 const FILTERED: &str = "Warning: only the node and the services that the token may read are listed\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let text = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     client::options(command.after_help("Without -enable and -disable it shows what is in maintenance.").args([
         switch("enable", "Begin maintenance: queries for healthy instances no longer return it"),
         switch("disable", "End maintenance"),

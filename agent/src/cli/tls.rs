@@ -63,7 +63,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let [certificate, key] = authority_files(&domain);
     free([&certificate, &key])?;
     let made = agents::found(&new, now()).map_err(refused)?;
-    save(&made, [&certificate, &key])
+    save(&made, &certificate, &key)
 }
 
 pub(crate) fn cert_arguments(command: Command) -> Command {
@@ -129,7 +129,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     });
     let free = files.into_iter().find(|files| files.iter().all(|file| !Path::new(file).exists()));
     let [certificate, own_key] = free.unwrap_or_default();
-    let saved = save(&made, [&certificate, &own_key])?;
+    let saved = save(&made, &certificate, &own_key)?;
     let warning = if kind == "server" { SERVER_WARNING } else { "" };
     let mut stdout = format!("{warning}==> Using {authority} and {key}\n").into_bytes();
     stdout.extend(saved.stdout);
@@ -172,8 +172,10 @@ pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), Failure> 
 }
 
 /// Writes both files, or none.
-fn save(made: &Pair, [certificate, key]: [&str; 2]) -> Result<Output, Failure> {
+fn save(made: &Pair, certificate: &str, key: &str) -> Result<Output, Failure> {
     create(key.as_ref(), 0o600, &made.key)?;
-    create(certificate.as_ref(), 0o644, &made.certificate).inspect_err(|_error| drop(std::fs::remove_file(key)))?;
+    create(certificate.as_ref(), 0o644, &made.certificate).inspect_err(|_| {
+        let _ = std::fs::remove_file(key);
+    })?;
     Ok(Output::text(format!("==> Saved {certificate}\n==> Saved {key}\n")))
 }

@@ -4,7 +4,8 @@ use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
-use clap::{Arg, ArgMatches, Command};
+use crate::cli::args::text;
+use clap::{ArgMatches, Command};
 use lictor_api::dispatch::troubles::{COMPLETED, PATH};
 use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,8 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-/// The agent's list. One of an earlier release does not say what it lacks, so that is added.
+/// The agent's list of troubles. An agent of an earlier release does not report that its list is incomplete, so an
+/// entry for that is added.
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
     let answer = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
     if answer.status != 200 {
@@ -78,7 +80,6 @@ fn tone(row: &[String]) -> Tone {
 }
 
 pub(crate) fn changes_arguments(command: Command) -> Command {
-    let text = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
     client::server_options(command.args([
         text("since", "TIME", "Only what has changed in this time (default 1h; 0 for all that is known)"),
         text("kind", "KIND", "Only changes of this kind: node, service, check, key or server"),

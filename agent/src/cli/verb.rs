@@ -1,4 +1,4 @@
-//! What a command is given, and what it returns.
+//! The inputs, output and errors of a command.
 
 use super::client::{Client, ClientError, Options};
 use super::terminal;
@@ -25,7 +25,7 @@ impl Output {
         Self { stdout: text.into().into_bytes(), ..Self::default() }
     }
 
-    /// What `table::render` made: it may be coloured, and its cells have no control characters.
+    /// A table from `table::render`: it may be coloured, and its cells have no control characters.
     pub(crate) fn table(text: String) -> Self {
         Self { styled: true, ..Self::text(text) }
     }
@@ -39,7 +39,7 @@ impl Output {
         Self { stderr: format!("{text}\n"), code, ..Self::default() }
     }
 
-    /// Prints the self. If the reader has gone (`lictor members | head -1`), that is no failure.
+    /// Prints the output. A closed pipe (`lictor members | head -1`) is no failure.
     pub(super) fn print(&self) -> ExitCode {
         let stdout: &mut dyn Write = if self.styled { &mut std::io::stdout() } else { &mut terminal::stdout() };
         let printed = stdout.write_all(&self.stdout).and_then(|()| stdout.flush());
@@ -65,7 +65,7 @@ pub(crate) enum Failure {
     /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
-    /// A request failed; `doing` says what it was for.
+    /// A request failed; `context` says what it was for.
     #[error("{doing}: {source}")]
     Asking { doing: String, source: ClientError },
     #[error(transparent)]
@@ -112,7 +112,7 @@ impl Failure {
     }
 }
 
-/// What a command may know of its environment.
+/// The process environment, as far as commands depend on it.
 pub(crate) struct World {
     pub(crate) env: fn(&str) -> Option<String>,
     /// Standard output is a terminal and NO_COLOR is not set.

@@ -7,6 +7,7 @@ use super::client::{Client, ClientError, escape};
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{Failure, Output, World};
+use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
@@ -25,9 +26,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_sec
 const WAIT: &str = "30s";
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let text = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     client::server_options(
         command.args([
             text("type", "TYPE", "key, keyprefix, services, nodes, service, checks, event, connect_roots or connect_leaf"),
@@ -48,7 +46,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-/// How an answer is converted for the program.
+/// How a response is converted for the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     /// Unchanged.
@@ -133,7 +131,7 @@ impl Wanted {
     }
 }
 
-/// What was seen so far.
+/// The position of a watch, and what it last passed on.
 #[derive(Debug)]
 pub(super) struct Seen {
     cursor: Cursor,
@@ -149,12 +147,12 @@ impl Seen {
         Self { cursor: Cursor::new(BACKOFF), filtered: false, payload: None, event: None }
     }
 
-    /// Of the last response; 0 if there is none.
+    /// The index of the last response; 0 if there is none.
     pub(super) fn index(&self) -> u64 {
         self.cursor.index().unwrap_or_default()
     }
 
-    /// Takes an answer. Returns its payload if that differs from the last one.
+    /// Records a response. Returns its payload if that differs from the last one.
     fn news(&mut self, form: Form, answer: &Response) -> Result<Option<String>, serde_json::Error> {
         self.cursor.advance(answer.index());
         let payload = match form {
@@ -206,7 +204,7 @@ fn outdented(row: &str) -> String {
     row.replace("\n    ", "\n")
 }
 
-/// JSON on one line, for programs that read a line. An agent may indent its answers.
+/// JSON on one line, for programs that read a line. An agent may indent its responses.
 pub(super) fn compact(json: &str) -> String {
     let mut quoted = false;
     let mut escaped = false;

@@ -63,8 +63,8 @@ impl Watches {
         Self { api, running: Vec::new() }
     }
 
-    /// Starts the watches that the configuration has, and ends those that it no longer has. One that is still there
-    /// goes on: its program does not run again for what it knows.
+    /// Starts the watches that the configuration has, and stops those that it no longer has. An unchanged watch keeps
+    /// running, so its handler is not invoked again for the same data.
     ///
     /// # Errors
     /// As [`read`]; then nothing is changed.

@@ -1,4 +1,4 @@
-//! Limits repeated requests, so that they cannot multiply the load on a failing service.
+//! A retry budget, so that retries cannot multiply the load on a failing service.
 
 use lictor_base::time::Instant;
 

@@ -14,7 +14,9 @@ const SAMPLE_LIMIT: f64 = 4.0;
 const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
 /// Consecutive failures that make an outlier.
 const FAILURE_LIMIT: u32 = 5;
+/// The number of failures that one hang counts as.
 const HANG_WEIGHT: u32 = 2;
+/// The share of a new sample in the error rate.
 const ERROR_SMOOTHING: f64 = 0.0625;
 const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
@@ -32,7 +34,7 @@ pub(super) struct Member<T> {
     /// `None` if it does not ramp up.
     added_at: Option<Instant>,
     picked_at: Instant,
-    /// The start of a stream does not count, since an instance may hang after it.
+    /// When it last responded. The start of a stream does not count, since an instance may hang after it.
     pub(super) responded_at: Instant,
     /// The moving average in seconds.
     latency: Option<f64>,
@@ -96,7 +98,8 @@ impl<T> Member<T> {
         }
         match outcome {
             Outcome::Started(latency) => {
-                // It may still hang. But a connection can last for days, and must not keep the failures of a past outage.
+                // A started stream may still hang, so it does not usually reset the failures. But a connection can last
+                // for days, and failures from an earlier outage must not stay for that long.
                 if self.is_outlier() || now.since(self.failed_at) > MEMORY {
                     self.failures = 0;
                 }
@@ -109,7 +112,10 @@ impl<T> Member<T> {
             }
             // Requests from before an ejection must not prolong it.
             Outcome::Failure if self.is_ejected(now) => {}
-            Outcome::Failure => (self.failures, self.failed_at) = (self.failures.saturating_add(1), now),
+            Outcome::Failure => {
+                self.failures = self.failures.saturating_add(1);
+                self.failed_at = now;
+            }
             Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
             Outcome::Abandoned(_) | Outcome::Stalled(_) => {}
         }
@@ -118,8 +124,10 @@ impl<T> Member<T> {
     /// A hang costs its client the whole timeout, so it counts as several failures.
     pub(super) fn observe_hang(&mut self, now: Instant) {
         let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
-        (0..if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT })
-            .for_each(|_| self.observe(now, Outcome::Failure));
+        let failures = if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT };
+        for _ in 0..failures {
+            self.observe(now, Outcome::Failure);
+        }
     }
 
     fn add_sample(&mut self, latency: Duration) {

@@ -29,7 +29,7 @@ const ERROR_TOLERANCE: f64 = 0.15;
 /// A request hangs if its client gives up after this multiple of the usual latency, and after at least this time.
 const HANG_FACTOR: u32 = 4;
 const HANG_MIN: Duration = Duration::from_millis(100);
-/// How long an outcome says something about later ones.
+/// How long an outcome stays relevant for judging later ones.
 const MEMORY: Duration = Duration::from_secs(60);
 
 /// Names an instance for as long as it stays in the list.
@@ -53,7 +53,8 @@ pub(crate) enum Outcome {
     Failure,
     /// The client gave up after this time, which is a lower bound of the latency.
     Abandoned(Duration),
-    /// The same within a stream. It counts only where exchanges usually end, unlike watches and one-way protocols.
+    /// The client gave up within a stream. This counts only for upstreams whose exchanges usually complete, unlike
+    /// watches and one-way protocols.
     Stalled(Duration),
 }
 
@@ -85,14 +86,12 @@ pub(crate) struct Balancer<T> {
 impl<T> Balancer<T> {
     /// `slow_start` applies to instances without a ramp-up time of their own.
     pub(crate) fn new(slow_start: Duration, rng: Rng) -> Self {
-        let members = Vec::new();
-        let candidates = Vec::new();
         Self {
-            members,
+            members: Vec::new(),
             next_id: 0,
             zone: String::new(),
             slow_start,
-            candidates,
+            candidates: Vec::new(),
             refresh_at: Instant(0),
             usual_latency: None,
             completed_at: None,
@@ -112,19 +111,19 @@ impl<T> Balancer<T> {
         let mut listed: BTreeMap<Address, Instance> =
             instances.into_iter().map(|instance| (instance.address.clone(), instance)).collect();
         self.members.retain_mut(|member| {
-            listed.remove(&member.instance.address).map(|instance| member.instance = instance).is_some()
+            let Some(instance) = listed.remove(&member.instance.address) else { return false };
+            member.instance = instance;
+            true
         });
         for (address, instance) in listed {
             self.members.push(Member::new(MemberId(self.next_id), instance, added_at, create(&address)));
             self.next_id += 1;
         }
-        // The list may have become too short for its ejections.
+        // At most half of the instances may be ejected, and the list may have shrunk.
         let limit = self.ejection_limit();
-        self.members
-            .iter_mut()
-            .filter(|member| member.is_ejected(now))
-            .skip(limit)
-            .for_each(|member| member.admit(now));
+        for member in self.members.iter_mut().filter(|member| member.is_ejected(now)).skip(limit) {
+            member.admit(now);
+        }
         self.invalidate();
     }
 
@@ -165,7 +164,7 @@ impl<T> Balancer<T> {
             (Outcome::Success(latency) | Outcome::Started(latency), usual) => {
                 self.usual_latency = Some(usual.map_or(latency, |usual| (usual * 7 + latency) / 8))
             }
-            // It serves others, so this was a long poll.
+            // The instance has responded to other requests meanwhile, so this was a long poll and no hang.
             (Outcome::Abandoned(waited), _) if self.members[position].responded_at > now - waited => {}
             (Outcome::Abandoned(waited), usual)
                 if waited >= usual.map_or(HANG_MIN * HANG_FACTOR, |usual| HANG_MIN.max(usual * HANG_FACTOR)) =>

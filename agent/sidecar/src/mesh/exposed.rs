@@ -18,7 +18,7 @@ pub(super) struct ExposedConfig {
     pub(super) handling: Arc<Handling>,
 }
 
-/// Without a configuration, the connections that remain of a closed listener get nothing.
+/// The configuration is removed when the listener closes, so that its remaining connections get 404.
 #[derive(Default)]
 pub(super) struct Exposed(pub(super) ArcSwapOption<ExposedConfig>);
 

@@ -105,7 +105,8 @@ impl HttpRules {
                 head.headers.remove(name);
             }
         }
-        let (path, bad_path) = (head.uri.path(), || invalid("the request's path is not acceptable"));
+        let path = head.uri.path();
+        let bad_path = || invalid("the request's path is not acceptable");
         if !(path.starts_with('/') || (path == "*" && head.method == Method::OPTIONS)) {
             return Err(bad_path());
         }
@@ -149,6 +150,13 @@ pub(super) struct Inbound {
     denials: Seldom,
 }
 
+/// A connection whose TLS handshake has succeeded.
+struct Accepted {
+    stream: Stream,
+    identity: Identity,
+    is_http: bool,
+}
+
 impl Inbound {
     pub(super) fn new(service: String, credentials: Arc<Credentials>, config: InboundConfig) -> Self {
         let config = ArcSwap::from_pointee(config);
@@ -180,13 +188,13 @@ impl Inbound {
         let others = self.connections.fetch_add(1, Ordering::Relaxed);
         // Boxed, so that an established connection does not keep the memory for the handshake.
         match Box::pin(self.accept(socket, others)).await {
-            Ok((stream, identity, true)) => {
+            Ok(Accepted { stream, identity, is_http: true }) => {
                 let client_cert = HeaderValue::try_from(format!("URI={}", identity.uri)).ok();
                 let client = Client { inbound: Arc::clone(&self), source: identity.service, client_cert };
                 proxy::serve_http(stream, Arc::new(client), buffers).await;
             }
-            Ok((stream, identity, false)) => self.serve_tcp(stream, &identity.service).await,
-            // As a TCP health check does.
+            Ok(Accepted { stream, identity, is_http: false }) => self.serve_tcp(stream, &identity.service).await,
+            // TCP health checks close the connection without a handshake.
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
             Err(error) => {
                 self.config.load().local.count(|counters| counters.denied += 1);
@@ -198,8 +206,8 @@ impl Inbound {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Also returns whether the connection carries HTTP.
-    async fn accept(&self, socket: TcpStream, others: u64) -> io::Result<(Stream, Identity, bool)> {
+    /// `others` is the number of connections that are already open.
+    async fn accept(&self, socket: TcpStream, others: u64) -> io::Result<Accepted> {
         let config = self.config.load_full();
         if others >= config.connections_max {
             return Err(io::Error::other(format!("max_inbound_connections is {}", config.connections_max)));
@@ -207,7 +215,7 @@ impl Inbound {
         let (stream, identity) =
             timeout(HANDSHAKE_TIMEOUT, self.credentials.accept(socket, config.http.is_some())).await??;
         config.local.count(|counters| counters.connections += 1);
-        Ok((stream, identity, config.http.is_some()))
+        Ok(Accepted { stream, identity, is_http: config.http.is_some() })
     }
 
     /// The connection is closed when the intentions no longer allow it.

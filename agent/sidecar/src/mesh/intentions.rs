@@ -54,7 +54,7 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    /// A longer path with escapes, dots or parameters is denied, since its readings would take too much memory.
+    /// A longer path with escapes, dots or parameters is denied, since its interpretations would take too much memory.
     const AMBIGUOUS_PATH_MAX: usize = 8 << 10;
 
     pub(super) fn new(intentions: &Intentions) -> Self {
@@ -84,7 +84,7 @@ impl Policy {
         }
     }
 
-    /// `head` must be what the service will get.
+    /// `head` must be normalized already, exactly as the service will receive it.
     pub(super) fn authorize_request(&self, source: &str, head: &request::Parts) -> Decision {
         let Some(Rule::Permissions(permissions)) = self.rule(source) else { return self.authorize_connection(source) };
         let decide = |matches: &dyn Fn(&Matcher) -> bool| {

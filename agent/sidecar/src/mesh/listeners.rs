@@ -57,7 +57,9 @@ struct Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.task.iter().for_each(AbortHandle::abort);
+        if let Some(task) = &self.task {
+            task.abort();
+        }
         if let Handler::Exposed(exposed) = &self.handler {
             exposed.0.store(None);
         }
@@ -132,12 +134,8 @@ impl<'a> Listeners<'a> {
             };
             match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
-                    listener.task = Some(
-                        self.proxy
-                            .runtime
-                            .spawn(accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers)))
-                            .abort_handle(),
-                    );
+                    let accepting = accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers));
+                    listener.task = Some(self.proxy.runtime.spawn(accepting).abort_handle());
                     tracing::info!("{purpose} is at {address}");
                 }
                 Err(error) => result = result.and(Err(error)),
@@ -251,7 +249,9 @@ impl<'a> Listeners<'a> {
     }
 
     fn deny_inbound(&self) {
-        self.inbound.iter().for_each(|inbound| inbound.deny_all());
+        if let Some(inbound) = &self.inbound {
+            inbound.deny_all();
+        }
     }
 
     fn inbound_config(

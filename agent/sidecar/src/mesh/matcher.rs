@@ -151,13 +151,14 @@ impl Matcher {
         self.path.matches(head.uri.path()) && self.matches_apart_from_path(head)
     }
 
-    /// With another reading of the request's path, which may be decoded.
+    /// Matches another interpretation of the request's path, which may be percent-decoded.
     pub(super) fn matches_reading(&self, head: &request::Parts, path: &str) -> bool {
         let mut patterns = [&self.path].into_iter().chain(&self.decoded_path);
         patterns.any(|pattern| pattern.matches(path)) && self.matches_apart_from_path(head)
     }
 
-    /// For a denial: the service may read any one line of a repeated header.
+    /// Also matches each line of a repeated header by itself. Deny rules need this, since the service may read any one
+    /// line.
     pub(super) fn in_any_line(mut self) -> Self {
         self.headers.iter_mut().for_each(|header| header.matches_any_line = true);
         self

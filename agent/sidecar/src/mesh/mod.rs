@@ -44,7 +44,7 @@ pub(crate) struct Mesh<'a> {
     listeners: Listeners<'a>,
     credentials: Arc<Credentials>,
     material: Option<Material>,
-    /// Those of the last snapshot.
+    /// The warnings of the last snapshot, so that each is logged once.
     warnings: BTreeSet<String>,
     /// Set while the public listener is open.
     is_reachable: &'a Cell<bool>,
@@ -69,7 +69,7 @@ impl<'a> Mesh<'a> {
         }
     }
 
-    /// Waits for the first configuration, and reports the mistakes that waiting would not mend.
+    /// Waits for the first configuration, and returns the errors that waiting would not fix.
     pub(crate) async fn start(&mut self, agent: &impl Agent) -> Result<(), Error> {
         let first = async {
             while let Some(next) = self.snapshots.next().await {
@@ -88,7 +88,7 @@ impl<'a> Mesh<'a> {
             tracing::warn!("the proxy has no configuration after {START_TIMEOUT:?}; its ports open when it has one");
             Ok(())
         });
-        // The agent hands out a port again while its last proxy may still be finishing its requests.
+        // The agent may reassign a port while the proxy that had it is still finishing its requests.
         while matches!(result, Err(Error::Listen { .. })) && clock::now() < deadline {
             sleep(BIND_RETRY_INTERVAL).await;
             result = self.open();

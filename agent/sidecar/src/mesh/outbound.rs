@@ -40,12 +40,9 @@ impl Outbound {
             config.table.connect().and_then(|destination| failover::choose(config.targets_of(destination)))
         };
         // An HTTP connection belongs to no target, so the first counts it.
-        target
-            .iter()
-            .map(|(target, _)| target)
-            .chain(config.targets.first())
-            .take(1)
-            .for_each(|target| target.count(|counters| counters.connections += 1));
+        if let Some(counted) = target.as_ref().map(|(target, _)| target).or_else(|| config.targets.first()) {
+            counted.count(|counters| counters.connections += 1);
+        }
         // A long connection must not keep targets alive that have left the chain.
         drop(config);
         if is_http {

@@ -29,7 +29,7 @@ pub(super) enum Normalized<'a> {
     Reject,
 }
 
-/// No normalization changes such a path, and it has only one reading.
+/// No normalization changes such a path, and it has only one interpretation.
 fn is_plain(path: &str) -> bool {
     !path.bytes().any(|byte| matches!(byte, b'%' | b'\\' | b';')) && !path.contains("//") && !path.contains("/.")
 }
@@ -102,8 +102,14 @@ fn unescape(path: &str, is_selected: impl Fn(u8) -> bool) -> String {
     for part in parts {
         let digits = part.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
         match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).filter(|byte| is_selected(*byte)) {
-            Some(byte) => out.extend([char::from(byte)].into_iter().chain(part[2..].chars())),
-            None => out.extend(['%'].into_iter().chain(part.chars())),
+            Some(byte) => {
+                out.push(char::from(byte));
+                out.push_str(&part[2..]);
+            }
+            None => {
+                out.push('%');
+                out.push_str(part);
+            }
         }
     }
     out

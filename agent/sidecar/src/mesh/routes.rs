@@ -41,7 +41,8 @@ struct Route {
 
 pub(super) struct RouteTable {
     routes: Vec<Route>,
-    /// Why the route after these is unusable. It might match any request, so those that get this far fail.
+    /// Why the next route after `routes` is unusable. It might match any request, so requests that match no earlier
+    /// route fail.
     pub(super) problem: Option<String>,
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The name of the service behind the proxy in messages and metrics, as in Envoy's.
 const LOCAL_NAME: &str = "local_app";
 
-/// What a balancer keeps for its life. A change makes a new one, with new connections.
+/// The fixed settings of a balancer. A change creates a new balancer, with new connections.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Target {
     pub(super) spec: UpstreamSpec,
@@ -31,7 +31,7 @@ pub(super) struct Targets<'a> {
     settings: &'a Settings,
     proxy: &'a Proxy,
     credentials: Arc<Credentials>,
-    /// Those of the last snapshot that the current one has not used yet.
+    /// The targets of the last snapshot that the current one has not used yet.
     previous: HashMap<Target, Arc<Upstream>>,
     current: Vec<(Target, Arc<Upstream>)>,
 }

@@ -16,10 +16,10 @@ pub(super) const BUFFER_MAX: u64 = 64 << 10;
 /// A body that takes longer is streamed.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Smaller pieces are written at once.
+/// Smaller chunks are written at once, and so are not tracked as undelivered.
 const COUNTED_MIN: usize = 4096;
 
-/// A piece that hyper has taken, and not yet written.
+/// A chunk that counts as undelivered until hyper has written and dropped it.
 struct CountedPiece {
     data: Bytes,
     _undelivered: Undelivered,
@@ -74,7 +74,9 @@ pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, conte
     let Poll::Ready(frame) = rest.poll_frame(context) else {
         return IdleTimer::poll_expiry(idle, context).map(|()| Some(Err(BodyError::Idle)));
     };
-    idle.iter().for_each(IdleTimer::touch);
+    if let Some(idle) = idle {
+        idle.touch();
+    }
     Poll::Ready(frame.map(|frame| Ok(frame?.map_data(CountedPiece::wrap))))
 }
 

@@ -215,8 +215,11 @@ impl AsyncRead for Socket {
         if self.unread.is_empty() {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-            let Some(escaped) = self.activity.is_idle().then(|| escape_target(&buffer.filled()[before..])).flatten()
-            else {
+            // Only on an idle connection do these bytes begin a request line.
+            if !self.activity.is_idle() {
+                return Poll::Ready(Ok(()));
+            }
+            let Some(escaped) = escape_target(&buffer.filled()[before..]) else {
                 return Poll::Ready(Ok(()));
             };
             buffer.set_filled(before);

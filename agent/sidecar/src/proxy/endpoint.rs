@@ -26,7 +26,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A request fails if it meets the server's closing of an idle connection, which many servers do after 5 s.
+/// A request fails if the server closes the idle connection at the same moment, which many servers do after 5 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a request that cannot be repeated: gunicorn closes after 2 s, or 1 s if configured so.
 const UNREPEATABLE_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,18 +51,26 @@ pub(crate) struct Endpoint {
     options: UpstreamOptions,
     tls: Option<Arc<Peer>>,
     pool: Mutex<Pool>,
-    /// Held while an HTTP/2 connection is opened, so that concurrent requests share it, or the failure at this time.
+    /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
+    /// cause of the last failure.
     opening: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
 
-/// Reads the instance's current setting.
+/// Returns the instance's current `SETTINGS_MAX_CONCURRENT_STREAMS`, or 0 if it is unknown.
 type StreamLimit = Box<dyn Fn() -> usize + Send + Sync>;
+
+struct IdleConnection {
+    sender: http1::SendRequest<Body>,
+    since: Instant,
+    /// The thread that drives the connection. Only requests on that thread reuse it.
+    thread: ThreadId,
+}
 
 #[derive(Default)]
 struct Pool {
-    /// With the time since which they are idle, oldest first, and the thread that drives them.
-    idle: Vec<(http1::SendRequest<Body>, Instant, ThreadId)>,
-    /// With their limit of streams. Each stream in progress holds a reference.
+    /// HTTP/1 connections, oldest first.
+    idle: Vec<IdleConnection>,
+    /// HTTP/2 connections with their stream limits. Each stream in progress holds a reference to the sender.
     multiplexed: Vec<(Arc<http2::SendRequest<Body>>, StreamLimit)>,
 }
 
@@ -122,11 +130,11 @@ impl Endpoint {
         }
         let thread = std::thread::current().id();
         // A connection may still be sending the body of its last request.
-        let position = pool.idle.iter().rposition(|(sender, _, owner)| *owner == thread && sender.is_ready())?;
+        let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
             || self.tls.is_some()
-            || clock::now().since(pool.idle[position].1) < UNREPEATABLE_IDLE_TIMEOUT;
-        is_usable.then(|| Sender::Http1(pool.idle.remove(position).0))
+            || clock::now().since(pool.idle[position].since) < UNREPEATABLE_IDLE_TIMEOUT;
+        is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
     }
 
     pub(super) async fn open(&self, version: Version) -> Result<Sender, ConnectError> {
@@ -145,7 +153,7 @@ impl Endpoint {
         {
             let mut pool = self.pool();
             if pool.idle.len() < IDLE_MAX {
-                pool.idle.push((sender, clock::now(), std::thread::current().id()));
+                pool.idle.push(IdleConnection { sender, since: clock::now(), thread: std::thread::current().id() });
             }
         }
     }
@@ -155,7 +163,7 @@ impl Endpoint {
         let now = clock::now();
         let mut pool = self.pool();
         let limit = if self.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
-        pool.idle.retain(|(sender, since, _)| !sender.is_closed() && now.since(*since) < limit);
+        pool.idle.retain(|idle| !idle.sender.is_closed() && now.since(idle.since) < limit);
         let mut is_first = true;
         pool.multiplexed.retain(|(sender, _)| {
             !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1)

@@ -86,7 +86,9 @@ impl Reader for Upload {
             Some(Ok(frame)) if frame.is_data() && !rest.incoming.is_end_stream() => Awaited::Instance,
             _ => Awaited::Response,
         });
-        self.idle.iter().for_each(IdleTimer::touch);
+        if let Some(idle) = &self.idle {
+            idle.touch();
+        }
         Poll::Ready(frame)
     }
 }
@@ -99,7 +101,7 @@ pub(super) struct Exchange {
     is_grpc: bool,
     /// Whether it is a stream of messages or events, between which any time may pass.
     may_pause: bool,
-    /// Since when the instance owes more of the body.
+    /// Since when the proxy has been waiting for more of the body.
     overdue_since: Option<Instant>,
 }
 
@@ -123,15 +125,21 @@ impl Exchange {
             500.. => Some(Outcome::Failure),
             _ => grpc_error(body.trailers().unwrap_or(&head.headers)),
         };
-        lease.access.iter_mut().for_each(|access| access.status = Some(head.status.as_u16()));
+        if let Some(access) = &mut lease.access {
+            access.status = Some(head.status.as_u16());
+        }
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
-        idle.iter().for_each(IdleTimer::touch);
+        if let Some(idle) = &idle {
+            idle.touch();
+        }
         let is_grpc = headers::is_grpc(head.version, &head.headers);
         let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause: is_grpc, overdue_since: None };
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
-            Some((client, instance)) => drop(tokio::spawn(exchange.tunnel(client, instance))),
+            Some((client, instance)) => {
+                tokio::spawn(exchange.tunnel(client, instance));
+            }
             None if body.is_complete() => {}
             None => {
                 let has_events = |kind: &HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");

@@ -212,7 +212,7 @@ async fn balance(
     loop {
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
         let id = lease.id;
-        let copy = is_repeatable.then(|| copy_of(&request)).flatten();
+        let copy = if is_repeatable { copy_of(&request) } else { None };
         let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit).await;
         let is_transient = match (&result, retries) {
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
@@ -240,7 +240,8 @@ async fn balance(
         if retries.is_some() && delivery == Delivery::Sent && is_exhausted {
             tried.clear();
         }
-        let next = (attempts < ATTEMPTS_MAX).then(|| upstream.retry(&tried, delivery)).flatten().or_else(|| {
+        let same_target = if attempts < ATTEMPTS_MAX { upstream.retry(&tried, delivery) } else { None };
+        let next = same_target.or_else(|| {
             tried = Vec::new();
             attempts = 0;
             match result {
@@ -271,10 +272,9 @@ async fn attempt(
     limit: TimeLimit,
 ) -> Attempt {
     // Queries may hold secrets.
-    lease
-        .access
-        .iter_mut()
-        .for_each(|access| access.request = Some(format!("{} {}", request.method(), request.uri().path())));
+    if let Some(access) = &mut lease.access {
+        access.request = Some(format!("{} {}", request.method(), request.uri().path()));
+    }
     let idle =
         lease.endpoint.reuse(request.version(), request.method().is_idempotent() && request.body().is_complete());
     let reused = idle.is_some();

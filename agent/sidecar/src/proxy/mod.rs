@@ -67,7 +67,7 @@ pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
 
 pub(crate) struct Proxy {
     pub(crate) options: Options,
-    /// Those outside the mesh.
+    /// The upstreams outside the mesh.
     upstreams: Vec<Arc<Direct>>,
     pub(crate) registry: Arc<Registry>,
     zone: OnceLock<String>,
@@ -83,8 +83,9 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
     pub(crate) fn bind(settings: &Settings, options: Options) -> Result<Self, Error> {
-        let started = threads::start().and_then(|first| Ok((first, Workers::start(settings.threads)?)));
-        let ((runtime, stop), workers) = started.map_err(Error::system("start the proxy's threads"))?;
+        let failed = || Error::system("start the proxy's threads");
+        let (runtime, stop) = threads::start().map_err(failed())?;
+        let workers = Workers::start(settings.threads).map_err(failed())?;
         let mut upstreams = Vec::new();
         let mut listeners = Vec::new();
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
@@ -107,7 +108,7 @@ impl Proxy {
         })
     }
 
-    /// Those outside the mesh, once for each of their datacenters.
+    /// The upstreams outside the mesh, once for each of their datacenters.
     pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Arc<Upstream>> {
         self.upstreams.iter().flat_map(|direct| &direct.0)
     }

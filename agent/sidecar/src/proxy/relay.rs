@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const CHUNK_SIZE: usize = 32 << 10;
 
-/// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end is
-/// passed on as a shutdown. The outcome judges `b`, the instance.
+/// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end
+/// is passed on as a shutdown. The outcome is that of the instance, for the balancer.
 pub(super) async fn relay(
     mut a: impl AsyncRead + AsyncWrite + Unpin,
     mut b: impl AsyncRead + AsyncWrite + Unpin,
@@ -24,22 +24,26 @@ pub(super) async fn relay(
     let mut outcome = None;
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
-        let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]
-            .map(|result| matches!(result, Poll::Ready(Err(_))));
+        let client_failed = matches!(forward.poll(context, &mut a, &mut b), Poll::Ready(Err(_)));
+        let instance_failed = matches!(backward.poll(context, &mut b, &mut a), Poll::Ready(Err(_)));
         let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
-        if failed[0] || forward.source_ended {
+        if client_failed || forward.source_ended {
             outcome.get_or_insert(if is_unanswered { Outcome::Inconclusive } else { Outcome::Finished });
-        } else if failed[1] || backward.source_ended {
-            outcome.get_or_insert(if failed[1] || backward.bytes == 0 {
+        } else if instance_failed || backward.source_ended {
+            outcome.get_or_insert(if instance_failed || backward.bytes == 0 {
                 Outcome::Error
             } else {
                 Outcome::Inconclusive
             });
         }
-        if failed.contains(&true) || (forward.destination_closed && backward.destination_closed) {
+        if client_failed || instance_failed || (forward.destination_closed && backward.destination_closed) {
             return Poll::Ready(outcome.unwrap_or(Outcome::Finished));
         }
-        idle.iter().filter(|_| forward.bytes + backward.bytes > before).for_each(IdleTimer::touch);
+        if let Some(idle) = &idle
+            && forward.bytes + backward.bytes > before
+        {
+            idle.touch();
+        }
         ready!(IdleTimer::poll_expiry(&mut idle, context));
         // The kernel of a frozen instance still accepts connections.
         Poll::Ready(if is_unanswered { Outcome::Stalled(clock::now().since(started)) } else { Outcome::Error })
@@ -100,14 +104,17 @@ impl Direction {
         Poll::Ready(Ok(()))
     }
 
-    /// Returns how many bytes are done with. If that is not all, the task is woken when more can be written.
+    /// Returns how many bytes were written or discarded. If that is not all, the task is woken when more can be
+    /// written.
     fn write(&mut self, context: &mut Context<'_>, destination: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> usize {
         let mut written = 0;
         while written < bytes.len() && !self.destination_closed {
             match Pin::new(&mut *destination).poll_write(context, &bytes[written..]) {
                 Poll::Ready(Ok(0) | Err(_)) => self.destination_closed = true,
                 Poll::Ready(Ok(count)) => {
-                    (written, self.bytes, self.needs_flush) = (written + count, self.bytes + count as u64, true)
+                    written += count;
+                    self.bytes += count as u64;
+                    self.needs_flush = true;
                 }
                 Poll::Pending => return written,
             }

@@ -49,7 +49,8 @@ impl Stream {
         }
     }
 
-    /// Until a shutdown, a close then resets the connection, also when the process is killed. So cut data does not look complete.
+    /// While this is set, closing without a shutdown resets the connection, also when the process is killed. Truncated
+    /// data then does not look complete to the peer.
     pub(super) fn set_reset_on_close(&mut self, resets: bool) {
         if std::mem::replace(&mut self.resets_on_close, resets) != resets {
             // An error means that it is closed already.

@@ -45,8 +45,12 @@ impl Workers {
     ) {
         let turn = self.connections.fetch_add(1, Relaxed) % (self.threads.len() + 1);
         let context = self.threads.get(turn).map(|(runtime, _)| runtime.enter());
-        match if context.is_some() { socket.into_std().and_then(TcpStream::from_std) } else { Ok(socket) } {
-            Ok(socket) => drop(tokio::spawn(serve(socket))),
+        // A socket is registered with one runtime, so moving it means registering it again.
+        let socket = if context.is_some() { socket.into_std().and_then(TcpStream::from_std) } else { Ok(socket) };
+        match socket {
+            Ok(socket) => {
+                tokio::spawn(serve(socket));
+            }
             Err(error) => tracing::warn!("cannot move a connection to its thread: {error}"),
         }
     }

@@ -1,4 +1,4 @@
-//! `acl set-agent-token`: gives the agent another token of its own.
+//! `acl set-agent-token`: replaces one of the agent's own tokens.
 
 use crate::cli::client;
 use crate::cli::verb::{Failure, Output, World};

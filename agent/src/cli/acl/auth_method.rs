@@ -1,4 +1,4 @@
-//! `acl auth-method`: whose word counts when clients log in.
+//! `acl auth-method`: manages the methods that verify logins.
 
 use super::objects::AuthMethod;
 use super::show::{self, Show};
@@ -77,7 +77,7 @@ fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Failu
         .map_err(|error| Failure::Usage(format!("Error parsing JSON for auth method config: {error}")))
 }
 
-/// What the flags say, over `old`.
+/// `old` with the flags applied.
 fn given(matches: &ArgMatches, old: AuthMethod) -> Result<AuthMethod, Failure> {
     let over = |flag, old| word(matches, flag).unwrap_or(old);
     Ok(AuthMethod {
@@ -144,7 +144,7 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<AuthMethod>>(matches, world, ("/v1/acl/auth-methods", &[]), "auth method list")
+    show::list::<Vec<AuthMethod>>(matches, world, "/v1/acl/auth-methods", &[], "auth method list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {

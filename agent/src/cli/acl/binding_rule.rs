@@ -1,4 +1,4 @@
-//! `acl binding-rule`: what clients get that log in.
+//! `acl binding-rule`: manages the rules that grant permissions to logins.
 
 use super::objects::{BindingRule, Variables};
 use super::show::{self, Show};
@@ -28,7 +28,7 @@ fn variables(matches: &ArgMatches) -> Result<Option<Variables>, Failure> {
     }
 }
 
-/// What the flags say, over `old`.
+/// `old` with the flags applied.
 fn given(matches: &ArgMatches, old: BindingRule) -> Result<BindingRule, Failure> {
     let over = |flag, old| word(matches, flag).unwrap_or(old);
     Ok(BindingRule {
@@ -111,7 +111,7 @@ pub(crate) fn list_arguments(command: Command) -> Command {
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let query: Vec<(&str, String)> = word(matches, "method").map(|name| ("authmethod", name)).into_iter().collect();
-    show::list::<Vec<BindingRule>>(matches, world, ("/v1/acl/binding-rules", &query), "binding rule list")
+    show::list::<Vec<BindingRule>>(matches, world, "/v1/acl/binding-rules", &query, "binding rule list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {

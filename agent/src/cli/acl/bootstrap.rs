@@ -1,4 +1,4 @@
-//! `acl bootstrap`: makes the first token, which may do everything.
+//! `acl bootstrap`: creates the bootstrap token, which has all permissions.
 
 use super::objects::Token;
 use super::put;

@@ -1,4 +1,4 @@
-//! The flags that say what a token or a role gives.
+//! The flags for the policies, roles and identities that a token or a role grants.
 
 use super::objects::{Grants, Link, NodeIdentity, Role, ServiceIdentity, TemplatedPolicy, Token, Variables};
 use super::{is_on, templates, texts, whole_id, words};
@@ -17,7 +17,7 @@ pub(super) fn flags() -> [Arg; 5] {
     ]
 }
 
-/// Flags about templates where something is created.
+/// The templated policy flags of `create`.
 pub(super) fn template_flags() -> [Arg; 2] {
     [
         texts("templated-policy", "NAME", "The permissions of a template; may be repeated"),
@@ -25,7 +25,7 @@ pub(super) fn template_flags() -> [Arg; 2] {
     ]
 }
 
-/// Flags about templates where something is changed.
+/// The templated policy flags of `update`.
 pub(super) fn template_changes() -> [Arg; 4] {
     [
         texts("append-templated-policy", "NAME", "The permissions of a template, added"),
@@ -46,7 +46,7 @@ pub(super) fn role_flags() -> [Arg; 2] {
     ]
 }
 
-/// Flags that add to what a token gives, where the others replace it.
+/// Flags that add to a token's grants, whereas the others replace them.
 pub(super) fn added_flags() -> [Arg; 6] {
     [
         texts("append-policy-id", "ID", "A policy that is added, by its id"),
@@ -58,13 +58,13 @@ pub(super) fn added_flags() -> [Arg; 6] {
     ]
 }
 
-/// Old flags, by which those without `append-` add, too.
+/// Deprecated flags, which make the flags without `append-` add to the grants too.
 pub(super) fn merging_flags() -> [Arg; 4] {
     ["merge-policies", "merge-roles", "merge-service-identities", "merge-node-identities"]
         .map(|name| switch(name, "Old way to say -append-...").hide(true))
 }
 
-/// What the flags that begin like this say.
+/// Reads the flags whose names have this prefix.
 pub(super) fn read(matches: &ArgMatches, begin: &str) -> Result<Grants, Failure> {
     let all = |flag: &str| words(matches, &format!("{begin}{flag}"));
     let links = |ids: &str, names: &str| {
@@ -105,7 +105,7 @@ pub(super) fn named_templates(matches: &ArgMatches, flag: &str) -> Result<Vec<Te
     Ok(names.map(named).collect())
 }
 
-/// The templates that the flags with this beginning name, here or in files.
+/// The templates that the flags with this prefix name, directly or in files.
 fn templated(matches: &ArgMatches, begin: &str) -> Result<Vec<TemplatedPolicy>, Failure> {
     let mut found = named_templates(matches, &format!("{begin}templated-policy"))?;
     for path in words(matches, &format!("{begin}templated-policy-file")) {
@@ -114,7 +114,7 @@ fn templated(matches: &ArgMatches, begin: &str) -> Result<Vec<TemplatedPolicy>, 
     Ok(found)
 }
 
-/// Puts whole ids in the place of their beginnings.
+/// Expands id prefixes to full ids.
 pub(super) fn complete(client: &Client, grants: &mut Grants) -> Result<(), Failure> {
     let kinds = [(&mut grants.policies, "/v1/acl/policies", "policy"), (&mut grants.roles, "/v1/acl/roles", "role")];
     for (links, list, kind) in kinds {
@@ -125,7 +125,7 @@ pub(super) fn complete(client: &Client, grants: &mut Grants) -> Result<(), Failu
     Ok(())
 }
 
-/// What `-var` says. All templates take only a name.
+/// Reads `-var`. The only variable of any template is `name`.
 fn variables(matches: &ArgMatches) -> Result<Option<Variables>, Failure> {
     let mut found = None;
     for text in words(matches, "var") {
@@ -155,8 +155,8 @@ fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// What a token gives after an update. As in Consul, policies, roles and templates stay if none are named; identities do
-/// not.
+/// Applies the flags to a token's grants. As in Consul, policies, roles and templates stay if none are named;
+/// identities do not.
 pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), Failure> {
     let mut set = read(matches, "")?;
     let mut added = read(matches, "append-")?;
@@ -184,7 +184,7 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
     Ok(())
 }
 
-/// `stays`: what is there stays if nothing is named.
+/// With `keep_by_default`, the existing items stay if neither `set` nor `added` has any.
 fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>, stays: bool) {
     if !set.is_empty() || (added.is_empty() && !stays) {
         *all = set;
@@ -192,7 +192,7 @@ fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>, stays: bo
     add(all, added);
 }
 
-/// What a role gives after an update: what is named is added, or replaces all.
+/// Applies the flags to a role's grants. They are added, or with `-no-merge` replace the existing ones.
 pub(super) fn update_role(client: &Client, role: &mut Role, matches: &ArgMatches) -> Result<(), Failure> {
     let mut named = read(matches, "")?;
     complete(client, &mut named)?;

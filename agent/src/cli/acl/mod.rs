@@ -1,4 +1,4 @@
-//! `acl`: who may do what.
+//! `acl`: manages tokens, policies, roles and logins.
 
 pub(crate) mod agent_token;
 pub(crate) mod auth_method;
@@ -113,7 +113,7 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::Leaf("why", "Shows the rule that grants a permission, or the missing one", why::arguments, why::run),
 ];
 
-/// Length of a whole id.
+/// Length of a full id, which is a UUID.
 const ID: usize = 36;
 
 /// The flags that name a policy or a role.
@@ -121,7 +121,7 @@ fn by_flags() -> [Arg; 2] {
     [text("id", "ID", "Its id, or the beginning of it"), text("name", "NAME", "Its name")]
 }
 
-/// Sends a value, and returns the one that the agent made of it.
+/// Sends a value as JSON, and decodes the response.
 pub(super) fn send<T: Serialize, U: DeserializeOwned>(
     client: &Client,
     method: reqwest::Method,
@@ -141,8 +141,8 @@ fn put<T: Serialize, U: DeserializeOwned>(
     send(client, reqwest::Method::PUT, path, value).map_err(Failure::doing(doing))
 }
 
-/// The whole id of the built-in row called `start`, or of the one row that begins with it.
-/// `list` has the rows, and `field` their ids.
+/// The full id of the built-in row called `start`, or of the only row whose id has that prefix. `list` is the path that
+/// lists the rows, and `field` the key of their ids.
 fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -> Result<String, Failure> {
     if start.len() == ID {
         return Ok(start.to_owned());
@@ -169,7 +169,7 @@ fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -
     }
 }
 
-/// Deletes a row. `what` is it with its name, as messages say it.
+/// Deletes a row. Messages call it by its `kind` and `name`.
 fn delete(client: &Client, path: &str, what: &str, shown: &str) -> Result<Output, Failure> {
     let deleted = client.expect(reqwest::Method::DELETE, path, &[], Vec::new());
     deleted.map_err(Failure::doing(format!("Error deleting {what} {shown:?}")))?;

@@ -1,4 +1,4 @@
-//! What the API answers about access control. Fields are in the order in which Consul's command line prints them.
+//! The ACL objects of the HTTP API. Fields are in the order in which Consul's command line prints them.
 
 use super::show::{Lines, Shown, printable};
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ impl Shown for Policy {
     }
 }
 
-/// Another object.
+/// A reference to a policy or a role, by id or name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Link {
@@ -86,7 +86,7 @@ pub(super) struct Variables {
     pub(super) name: String,
 }
 
-/// What a token or a role gives.
+/// What a token or a role grants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Grants {
@@ -102,7 +102,7 @@ pub(super) struct Grants {
     pub(super) templated_policies: Vec<TemplatedPolicy>,
 }
 
-/// The datacenters where something counts.
+/// Formats the datacenters in which a grant applies.
 fn places(datacenters: &[String]) -> String {
     if datacenters.is_empty() { "all".to_owned() } else { datacenters.join(", ") }
 }
@@ -214,7 +214,7 @@ impl Shown for Token {
     }
 }
 
-/// A token with all that it comes to.
+/// A token with its policies and roles resolved.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Expanded {

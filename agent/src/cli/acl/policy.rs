@@ -1,4 +1,4 @@
-//! `acl policy`: rules under a name.
+//! `acl policy`: manages named sets of rules.
 
 use super::objects::Policy;
 use super::show::{self, Show};
@@ -45,7 +45,7 @@ pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     Ok(Output { stderr: warnings(&made), ..show.output(&made) })
 }
 
-/// The agent accepts rules of other editions of Consul, and says so only in its log.
+/// The agent ignores rules of other editions of Consul, and warns only in its log.
 fn warnings(policy: &Policy) -> String {
     let parsed = Rules::parse(policy.rules.as_deref().unwrap_or_default()).unwrap_or_default();
     parsed.ignored.iter().map(|ignored| format!("Warning: {ignored}\n")).collect()
@@ -55,7 +55,7 @@ fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
     whole_id(client, "/v1/acl/policies", "ID", "policy", start)
 }
 
-/// What `-id` or `-name` says.
+/// The policy that `-id` or `-name` selects.
 enum By {
     Id(String),
     Name(String),
@@ -74,7 +74,7 @@ impl By {
         })
     }
 
-    /// The policy, to be changed.
+    /// Reads the selected policy.
     fn current(&self, client: &Client) -> Result<Policy, Failure> {
         let doing = "Error determining policy ID";
         let found = client.find(&self.path(client)?, &[]).map_err(Failure::doing(doing))?;
@@ -131,7 +131,7 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Policy>>(matches, world, ("/v1/acl/policies", &[]), "policy list")
+    show::list::<Vec<Policy>>(matches, world, "/v1/acl/policies", &[], "policy list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {

@@ -1,4 +1,4 @@
-//! `acl role`: policies and identities under a name.
+//! `acl role`: manages named sets of policies and identities.
 
 use super::objects::Role;
 use super::show::{self, Show};
@@ -91,7 +91,7 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Role>>(matches, world, ("/v1/acl/roles", &[]), "role list")
+    show::list::<Vec<Role>>(matches, world, "/v1/acl/roles", &[], "role list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {

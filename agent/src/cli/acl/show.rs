@@ -43,11 +43,12 @@ pub(super) fn list_arguments(command: Command) -> Command {
     client::server_options(command.args(flags()))
 }
 
-/// Shows the rows at this path. `what` they are called in messages.
+/// Prints the rows at this path. `what` names them in error messages.
 pub(super) fn list<T: Shown + DeserializeOwned>(
     matches: &ArgMatches,
     world: &World,
-    (path, query): (&str, &[(&str, String)]),
+    path: &str,
+    query: &[(&str, String)],
     what: &str,
 ) -> Result<Output, Failure> {
     let show = Show::read(matches)?;
@@ -71,7 +72,7 @@ impl Show {
     }
 }
 
-/// Indented by four spaces, as scripts have it from Consul.
+/// Indented by four spaces, as Consul does.
 pub(super) fn json<T: Serialize>(value: &T) -> String {
     let mut text = Vec::new();
     let written = value.serialize(&mut Serializer::with_formatter(&mut text, PrettyFormatter::with_indent(b"    ")));
@@ -92,7 +93,7 @@ impl Lines {
         Self { text: String::new(), indent, column }
     }
 
-    /// Under a line of its own.
+    /// Adds a heading.
     pub(super) fn under(mut self, name: &str) -> Self {
         self.text += &format!("{}:\n", printable(name));
         self

@@ -1,4 +1,4 @@
-//! `acl templated-policy`: rules that need not be written.
+//! `acl templated-policy`: shows the built-in policy templates.
 
 use super::objects::Policy;
 use super::show::{self, Lines, Show, Shown};
@@ -43,7 +43,7 @@ impl Shown for All {
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<All>(matches, world, ("/v1/acl/templated-policies", &[]), "templated policies list")
+    show::list::<All>(matches, world, "/v1/acl/templated-policies", &[], "templated policies list")
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {

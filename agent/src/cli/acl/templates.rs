@@ -30,7 +30,7 @@ fn read(text: &str) -> Result<Vec<TemplatedPolicy>, String> {
     Ok(found)
 }
 
-/// What a block fills a template in with, if with anything. The outer `None` stands for what no template takes.
+/// The variables of a block, if it has any. The outer `None` means that the block is invalid.
 fn variables(body: &Map<String, Value>) -> Option<Option<Variables>> {
     match body.iter().collect::<Vec<_>>()[..] {
         [] => Some(None),

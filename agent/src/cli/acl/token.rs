@@ -1,4 +1,4 @@
-//! `acl token`: what clients prove by their secrets that they may do.
+//! `acl token`: manages tokens.
 
 use super::objects::{Expanded, Token};
 use super::show::{self, Show};
@@ -19,7 +19,7 @@ fn by_flags() -> [Arg; 2] {
     ]
 }
 
-/// The beginning of the accessor, and a note if it was given by an old flag.
+/// The accessor's prefix, and a warning if it was given by the deprecated `-id`.
 fn accessor(matches: &ArgMatches) -> Option<(String, &'static str)> {
     let new = word(matches, "accessor-id").map(|start| (start, ""));
     new.or_else(|| word(matches, "id").map(|start| (start, OLD_FLAG)))
@@ -139,7 +139,7 @@ pub(crate) fn clone_arguments(command: Command) -> Command {
     client::server_options(command.args(by_flags()).arg(description).args(show::flags()))
 }
 
-/// Creates a token that gives what another one gives.
+/// Creates a token with the grants of another.
 pub(crate) fn clone(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let show = Show::read(matches)?;
     let (start, note) = required(matches, "Cannot update a token without specifying the -accessor-id parameter")?;
@@ -151,7 +151,7 @@ pub(crate) fn clone(matches: &ArgMatches, world: &World) -> Result<Output, Failu
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Token>>(matches, world, ("/v1/acl/tokens", &[]), "token list")
+    show::list::<Vec<Token>>(matches, world, "/v1/acl/tokens", &[], "token list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {

@@ -1,4 +1,4 @@
-//! `acl why`: says which rule allows something to a token, or lacks.
+//! `acl why`: shows the rule that grants a permission to a token, or the rule that is missing.
 
 use super::show::printable;
 use super::{text, whole_id, word};

@@ -1,17 +1,15 @@
 //! `catalog nodes`: all nodes, or those that have a service.
 
+use crate::cli::args::text;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
 use crate::cli::{client, table};
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let text = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     client::server_options(command.args([
         switch("detailed", "Show whole ids, tagged addresses and metadata"),
         text("filter", "EXPRESSION", "Only nodes that match"),

@@ -20,12 +20,12 @@ use serde::de::DeserializeOwned;
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// Longer than an agent holds a call while there is no leader, and longer than a leave may take.
+/// Longer than an agent holds a request while there is no leader, and longer than a leave may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of requests that are followed until the user stops them.
+/// Timeout of requests that stream until the user stops them.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of an answer in bytes. Commands show much less; a value has at most 512 KiB unless configured
+/// Maximum size of a response in bytes. Commands show much less; a value has at most 512 KiB unless configured
 /// otherwise.
 pub(crate) const BODY_MAX: usize = 256 << 20;
 
@@ -42,7 +42,7 @@ pub(crate) fn escape(path: &str) -> String {
     escaped.collect()
 }
 
-/// How a followed answer ended.
+/// How a streamed response ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Interrupted,
@@ -55,7 +55,7 @@ pub(crate) enum End {
 /// A client for one agent, with its own runtime.
 pub(crate) struct Client {
     options: Options,
-    /// What the token file has had since the start.
+    /// The latest token from the token file, if that has changed since the start.
     new_token: std::sync::Mutex<Option<String>>,
     http: reqwest::Client,
     /// Replaces the network for [`Client::send`] inside an agent.
@@ -64,7 +64,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(options: Options) -> Result<Self, ClientError> {
+    pub(crate) fn new(mut options: Options) -> Result<Self, ClientError> {
         lictor_pki::install_provider();
         let broken = |problem: String| ClientError::Option { option: "-http-addr", problem };
         let mut builder = reqwest::Client::builder()
@@ -77,8 +77,8 @@ impl Client {
         if let Some(path) = &options.unix {
             builder = builder.unix_socket(path.as_path());
         }
-        let mut options = options;
-        if let Some((base, name, addresses)) = renamed(&options)? {
+
+        if let Some(options::NameOverride { base, name, addresses }) = renamed(&options)? {
             builder = builder.resolve_to_addrs(&name, &addresses);
             options.base = base;
         }
@@ -95,7 +95,7 @@ impl Client {
         self.local = Some(api);
     }
 
-    /// Sends one request. Any status counts as an answer.
+    /// Sends one request and waits for the response. An error status is not an `Err`.
     pub(crate) fn ask(
         &self,
         method: reqwest::Method,
@@ -136,18 +136,18 @@ impl Client {
         Ok(Response::new(response.status().as_u16(), headers, body))
     }
 
-    /// Sends a GET whose answer is read piece by piece, without a timeout.
+    /// Sends a GET whose response is read in chunks, without a timeout.
     pub(crate) async fn open(&self, path: &str, query: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let request = self.request(reqwest::Method::GET, path, query).timeout(FOREVER);
         succeeded(request.send().await.map_err(|error| failure(&self.options.address(), &error))?).await
     }
 
-    /// The next piece of a response of [`Client::open`]; `None` at its end.
+    /// The next chunk of a response of [`Client::open`]; `None` at its end.
     pub(crate) async fn piece(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
         response.chunk().await.map_err(|error| failure(&self.options.address(), &error))
     }
 
-    /// Passes on the answer of a GET piece by piece, until it ends, the reader has gone, or Ctrl-C is pressed.
+    /// Streams the response of a GET to `show`, until it ends, `show` fails, or Ctrl-C is pressed.
     pub(crate) fn follow(
         &self,
         path: &str,
@@ -171,7 +171,7 @@ impl Client {
         })
     }
 
-    /// Reads the whole answer of a GET, piece by piece.
+    /// Passes the whole response of a GET to `take`, in chunks.
     pub(crate) fn fetch(
         &self,
         path: &str,
@@ -202,7 +202,7 @@ impl Client {
         let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
             let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
-            // The status has told the outcome.
+            // The status already means success, so a body that cannot be read is no error.
             Ok((response.headers().clone(), response.bytes().await.unwrap_or_default().into()))
         })
     }
@@ -270,7 +270,7 @@ impl Client {
         format!("{}{path}{mark}{query}", self.options.base)
     }
 
-    /// Sends a request that must be answered with 200.
+    /// Sends a request and returns the body. Any status other than 200 is an error.
     pub(crate) fn expect(
         &self,
         method: reqwest::Method,
@@ -282,7 +282,7 @@ impl Client {
         if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
     }
 
-    /// A GET whose answer is JSON.
+    /// A GET whose response is JSON.
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T, ClientError> {
         let body = self.expect(reqwest::Method::GET, path, query, Vec::new())?;
         self.parse(&body)
@@ -304,7 +304,7 @@ impl Client {
         serde_json::from_slice(body).map_err(|error| self.strange(&error))
     }
 
-    /// The error for an answer in an unexpected form.
+    /// The error for a response that cannot be decoded.
     pub(crate) fn strange(&self, error: &serde_json::Error) -> ClientError {
         ClientError::Form { address: self.options.address(), cause: error.to_string() }
     }

@@ -36,7 +36,7 @@ pub(crate) fn server_options(command: Command) -> Command {
     leader_options(command).arg(switch("stale", "Let any server respond, not only the leader"))
 }
 
-/// Adds the options of commands that ask the servers but cannot use a stale answer.
+/// Adds the options of commands that query the servers but cannot use a stale response.
 pub(crate) fn leader_options(command: Command) -> Command {
     options(command).arg(
         Arg::new("datacenter")
@@ -87,10 +87,11 @@ impl Options {
         let mut warnings = Vec::new();
         let mut yes = |name: &str| {
             let word = variable(name)?;
-            warnings.extend(
-                parse_bool(&word).is_none().then(|| format!("CONSUL_{name}={word} is ignored: write true or false")),
-            );
-            parse_bool(&word)
+            let value = parse_bool(&word);
+            if value.is_none() {
+                warnings.push(format!("CONSUL_{name}={word} is ignored: write true or false"));
+            }
+            value
         };
         let tls = yes("HTTP_SSL").unwrap_or(false);
         let verify = yes("HTTP_SSL_VERIFY").unwrap_or(true);
@@ -105,7 +106,7 @@ impl Options {
             either("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
         {
             let secret = read_token(options.token_file.insert(path.into()))?;
-            // An empty file says nothing.
+            // An empty file is ignored.
             if !secret.is_empty() {
                 options.token = secret;
             }
@@ -275,8 +276,15 @@ fn unreadable(option: &'static str, path: &Path, error: &std::io::Error) -> Clie
     ClientError::Option { option, problem: format!("cannot read {}: {}", path.display(), cause(error)) }
 }
 
-/// With `-tls-server-name`, the URL contains that name, which resolves to the address that was given.
-pub(super) fn renamed(options: &Options) -> Result<Option<(String, String, Vec<SocketAddr>)>, ClientError> {
+/// With `-tls-server-name`, the base URL contains that name, which resolves to the address that was given.
+pub(super) struct NameOverride {
+    pub(super) base: String,
+    pub(super) name: String,
+    pub(super) addresses: Vec<SocketAddr>,
+}
+
+/// `None` without HTTPS and `-tls-server-name`.
+pub(super) fn renamed(options: &Options) -> Result<Option<NameOverride>, ClientError> {
     let (Some(name), Some(rest)) = (&options.tls_name, options.base.strip_prefix("https://")) else { return Ok(None) };
     let (authority, prefix) = rest.split_once('/').map_or((rest, ""), |(authority, prefix)| (authority, prefix));
     let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
@@ -286,7 +294,7 @@ pub(super) fn renamed(options: &Options) -> Result<Option<(String, String, Vec<S
     let addresses: Vec<SocketAddr> = target.to_socket_addrs().map_err(unreachable)?.collect();
     let port = target.rsplit_once(':').map_or("443", |(_, port)| port);
     let base = format!("https://{name}:{port}/{prefix}");
-    Ok(Some((base.trim_end_matches('/').to_owned(), name.clone(), addresses)))
+    Ok(Some(NameOverride { base: base.trim_end_matches('/').to_owned(), name: name.clone(), addresses }))
 }
 
 #[cfg(test)]

@@ -9,9 +9,10 @@ mod record;
 use super::client;
 use super::terminal;
 use super::verb::{Failure, Output, World};
+use crate::cli::args::text;
 use bundle::Bundle;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{ArgAction, ArgMatches, Command};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
 use lictor_base::time::{format_duration, parse_duration};
@@ -28,9 +29,6 @@ const DURATION_MIN: Duration = Duration::from_secs(10);
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let valued = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     client::options(
         command
             .after_help(
@@ -39,15 +37,15 @@ pub(crate) fn arguments(command: Command) -> Command {
                  Tokens and keys are hidden, but read through the archive before you give it away.",
             )
             .args([
-                valued("duration", "DURATION", "How long to record, at least 10s")
+                text("duration", "DURATION", "How long to record, at least 10s")
                     .value_parser(parse_duration)
                     .default_value("5m"),
-                valued("interval", "DURATION", "How often to capture the metrics, at least 5s and no longer than -duration")
+                text("interval", "DURATION", "How often to capture the metrics, at least 5s and no longer than -duration")
                     .value_parser(parse_duration)
                     .default_value("30s"),
-                valued("output", "PATH", "Where to put it; consul-debug-<time>, in this directory, if not given"),
+                text("output", "PATH", "Where to put it; consul-debug-<time>, in this directory, if not given"),
                 switch("archive", "Pack it into a .tar.gz, instead of leaving a directory; on if not given"),
-                valued("capture", "WHAT", "metrics, logs, host, agent or members (repeatable); all of them if not given")
+                text("capture", "WHAT", "metrics, logs, host, agent or members (repeatable); all of them if not given")
                     .action(ArgAction::Append),
             ]),
     )

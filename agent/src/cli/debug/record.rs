@@ -1,4 +1,4 @@
-//! The requests of a recording, and their times. A missing answer is reported and left out; only a failed write ends
+//! The requests of a recording, and their schedule. A failed request is reported and skipped; only a failed write ends
 //! the recording.
 
 use super::bundle::Bundle;

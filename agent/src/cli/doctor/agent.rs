@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Longer than an agent waits for its servers.
 const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const SERVICE_DOWN: &str = "service-down";
-/// The name of the check that stands for gossip.
+/// The name of the check that reflects a node's gossip status.
 const GOSSIP_CHECK: &str = "Serf Health Status";
 
 /// `None` if the agent accepts the connection, but does not respond.

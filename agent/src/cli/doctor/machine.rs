@@ -31,7 +31,9 @@ pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
         None => Ok(config),
     });
     let config = loaded.inspect_err(|error| report.add(refused(error))).ok()?;
-    watches::read(&config).err().into_iter().for_each(|error| report.add(refused(&error)));
+    if let Err(error) = watches::read(&config) {
+        report.add(refused(&error));
+    }
     report.notes.extend(config.warnings.iter().map(|warning| format!("Configuration: {warning}")));
     Some(config)
 }
@@ -41,15 +43,21 @@ fn refused(error: &impl ToString) -> Finding {
     Finding::critical(kind.name(), kind.title(), error.to_string(), "Correct it. No agent starts with it.")
 }
 
-/// A running agent reports most of this itself, and holds the ports.
+/// If an agent is running, most checks are skipped: it reports these problems itself, and holds the ports.
 pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Report) {
     lictor_pki::install_provider();
     report.node.clone_from(&config.node_name);
     let tls = certificates(config, report);
     let dir = config.data_dir.as_deref();
-    dir.and_then(conditions::of_disk).into_iter().for_each(|condition| report.confirm(condition));
+    if let Some(condition) = dir.and_then(conditions::of_disk) {
+        report.confirm(condition);
+    }
     let used_dir = dir.filter(|dir| datadir::is_in_use(dir));
-    used_dir.into_iter().flat_map(conditions::saved).for_each(|condition| report.confirm(condition));
+    if let Some(dir) = used_dir {
+        for condition in conditions::saved(dir) {
+            report.confirm(condition);
+        }
+    }
     if is_running {
         if used_dir.is_none() && report.findings.iter().any(|finding| finding.cause == WireTrouble::DETAIL_HIDDEN) {
             report.unexamined("The details in the agent's data directory: name it, and run this as the agent's user.");
@@ -59,7 +67,9 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     if used_dir.is_some() {
         report.notes.push("An agent runs in the data directory. Its HTTP API may have another address.".to_owned());
     } else {
-        dir.into_iter().for_each(|dir| data_directory(dir, report));
+        if let Some(dir) = dir {
+            data_directory(dir, report);
+        }
         ports(config, report);
     }
     advertised_address(config, report);
@@ -76,9 +86,13 @@ fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
     let conditions = tls.conditions();
     // An expired certificate also has the defect that peers refuse it.
     if conditions.is_empty() {
-        tls::problems(&config.tls).into_iter().for_each(|defect| report.add(unusable(defect)));
+        for defect in tls::problems(&config.tls) {
+            report.add(unusable(defect));
+        }
     }
-    conditions.into_iter().for_each(|condition| report.confirm(condition));
+    for condition in conditions {
+        report.confirm(condition);
+    }
     Some(tls)
 }
 
@@ -132,7 +146,8 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
     report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");
     let mut own = config.acl.tokens.clone();
     match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::Kept::open).transpose() {
-        Ok(saved) => saved.into_iter().for_each(|saved| saved.apply(&mut own)),
+        Ok(Some(saved)) => saved.apply(&mut own),
+        Ok(None) => {}
         Err(problem) => return report.unexamined(format!("The agent's tokens: {problem}")),
     }
     if own.for_agent().reveal().is_empty() {

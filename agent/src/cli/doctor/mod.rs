@@ -47,7 +47,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let mut report = Report::default();
     let is_given =
         agent_flags().iter().any(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine));
-    let mut config = is_given.then(|| machine::load(args, &mut report)).flatten();
+    let mut config = if is_given { machine::load(args, &mut report) } else { None };
     let mut client = connect(matches, world, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
     if agent::is_absent(&troubles) && !is_given && Path::new(PACKAGE_CONFIG).is_dir() {

@@ -122,7 +122,9 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
         for source in entry.allow(&dependents, &wildcard) {
             notes += &format!("{source:?} uses {service:?}, which an intention denies; that is left as it is.\n");
         }
-        entries.extend((entry.sources.len() > before).then_some(entry));
+        if entry.sources.len() > before {
+            entries.push(entry);
+        }
     }
     Ok((entries, notes))
 }

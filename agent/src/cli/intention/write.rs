@@ -57,8 +57,8 @@ fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) ->
     let body = body.to_string().into_bytes();
     let doing =
         |action| Failure::doing(format!("Error {action} with source {source:?} and destination {destination:?}"));
-    let previous = replace.then(|| client.find::<Intention>(EXACT_PATH, &query)).transpose();
-    let Some(previous) = previous.map_err(doing("looking up intention for replacement"))?.flatten() else {
+    let previous = if replace { client.find::<Intention>(EXACT_PATH, &query) } else { Ok(None) };
+    let Some(previous) = previous.map_err(doing("looking up intention for replacement"))? else {
         let doing = Failure::doing(format!("Error creating intention {:?}", intention.to_string()));
         return client.expect(Method::POST, PATH, &[], body).map(|_| true).map_err(doing);
     };

@@ -1,5 +1,5 @@
-//! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to get a slot, to watch it, and
-//! to give it back. Starts no program and prints nothing.
+//! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to acquire, watch and release a
+//! slot. Starts no program and prints nothing.
 
 use super::slots::{Conflict, Holding, Request, Row, Slots};
 use crate::cli::client::{Client, ClientError, escape};
@@ -14,15 +14,15 @@ use tokio::time::{Sleep, sleep, timeout};
 
 /// Lifetime of a session without a renewal. It is renewed after half of it.
 const TTL: Duration = Duration::from_secs(15);
-/// Pause between a failure and the next attempt.
+/// Delay between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 const START: Cursor = Cursor::new(Backoff::new(PAUSE, PAUSE));
 /// How long one read waits for a change; well below the timeout of a request.
 const WAIT: &str = "30s";
-/// The same after a free slot was refused: the end of a lock's delay causes no change.
+/// The wait after a free slot was refused. It is short, since the end of a lock delay wakes no blocking query.
 const WAIT_REFUSED: &str = "1s";
 
-/// Why there is no slot, or no longer.
+/// Why a slot was not acquired, or was lost.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LockError {
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub(crate) enum LockError {
     Slow,
 }
 
-/// The time until which a session certainly lives: its TTL after the last successful renewal was sent.
+/// The time until which a session is certainly valid: its TTL after the last successful renewal was sent.
 pub(crate) struct Life(Pin<Box<Sleep>>);
 
 impl Life {
@@ -83,11 +83,11 @@ impl<'a> Holder<'a> {
         Ok((Self { client, slots: slots(id), retries }, life))
     }
 
-    /// Renews the session as long as it certainly lives. Returns the reason why it no longer does.
+    /// Renews the session until that fails or takes too long, and returns the reason.
     pub(crate) async fn keep_alive(&self, mut life: Life) -> LockError {
         loop {
             tokio::select! {
-                // After a suspension both are ready at once, and the expiry takes precedence.
+                // After the machine was suspended both are ready at once, and the expiry takes precedence.
                 biased;
                 () = &mut life.0 => return LockError::SessionUnsure,
                 renewed = self.renew() => match renewed {
@@ -127,7 +127,7 @@ impl<'a> Holder<'a> {
             let holding = self.look(&mut cursor, wait).await?;
             wait = WAIT;
             observe(holding.value());
-            // An earlier request may have taken the slot although its answer was lost.
+            // An earlier request may have taken the slot although its response was lost.
             if self.slots.is_held(&holding) {
                 return self.sequencer().await;
             }
@@ -176,8 +176,8 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// Gives back the slot if it is held, and ends the session. Returns whether the lock's key was removed too, because
-    /// it was unused.
+    /// Releases the slot if it is held, and destroys the session. Returns whether the lock's key was removed too,
+    /// because it was unused.
     pub(crate) async fn release(self) -> Result<bool, LockError> {
         timeout(TTL, self.give_back()).await.unwrap_or(Err(LockError::Slow))
     }

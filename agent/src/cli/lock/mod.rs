@@ -9,6 +9,7 @@ use super::client::{Client, ClientError};
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{Failure, Output, World};
+use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use hold::{Holder, LockError};
 use lictor_base::time::parse_duration;
@@ -26,9 +27,6 @@ use std::time::Duration;
 const GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let valued = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     client::leader_options(
         command
             .after_help(
@@ -36,19 +34,19 @@ pub(crate) fn arguments(command: Command) -> Command {
                  LICTOR_LOCK_SEQUENCER: writes with ?sequencer= (lictor kv put -sequencer) are refused once the lock is lost.",
             )
             .args([
-                valued("n", "N", "Maximum number of simultaneous holders; all must give the same number")
+                text("n", "N", "Maximum number of simultaneous holders; all must give the same number")
                     .value_parser(value_parser!(i64))
                     .default_value("1"),
-                valued("name", "NAME", "Name of the session; made of program and prefix if not given"),
+                text("name", "NAME", "Name of the session; made of program and prefix if not given"),
                 switch("child-exit-code", "Exit with 2 if the program fails; otherwise its failure is only reported"),
-                valued("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
+                text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
                     .value_parser(value_parser!(i64))
                     .default_value("3"),
                 switch("pass-stdin", "Let the program read our standard input"),
                 switch("shell", "Give the program to a shell as one line; on if not given"),
-                valued("timeout", "DURATION", "Give up after waiting this long for the lock; never if not given")
+                text("timeout", "DURATION", "Give up after waiting this long for the lock; never if not given")
                     .value_parser(parse_duration),
-                valued("try", "DURATION", "Consul's old name of -timeout").value_parser(parse_duration),
+                text("try", "DURATION", "Consul's old name of -timeout").value_parser(parse_duration),
                 switch("verbose", "Log each step"),
                 Arg::new("words")
                     .value_names(["PREFIX", "PROGRAM"])
@@ -115,14 +113,14 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     client.block_on(hold(&client, &wanted))
 }
 
-/// Creates the session, gets a slot, runs the program, and gives everything back in any case.
+/// Creates the session, acquires a slot, runs the program, and releases both in any case.
 async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
     let Wanted { prefix, limit, .. } = wanted;
     match limit {
         1 => wanted.say(format_args!("Setting up lock at path: {prefix}/.lock")),
         _ => wanted.say(format_args!("Setting up semaphore (limit {limit}) at prefix: {prefix}")),
     }
-    // From here on no signal ends this process before the lock is given back.
+    // From here on no signal ends this process before the lock is released.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
     let slots = |session| Slots::new(prefix, *limit, session);
     // The session of a semaphore deletes its contender's key when it ends.
@@ -158,7 +156,7 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
         }
     };
     if outcome.is_err() {
-        // The same failure may happen again, so nothing is retried. If the slot cannot be given back, the session ends
+        // The same failure may happen again, so nothing is retried. If the slot cannot be released, the session expires
         // by itself.
         holder.retries = 0;
     }

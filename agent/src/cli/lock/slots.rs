@@ -134,7 +134,7 @@ impl Slots {
         Request { method: Method::GET, key: format!("{}/", self.prefix), query, body: Vec::new() }
     }
 
-    /// Reads the answer to [`Slots::look`].
+    /// Decodes the response to [`Slots::look`].
     pub(super) fn read(&self, rows: &[Row]) -> Result<Holding, Conflict> {
         let key = self.lock_key();
         let Some(row) = rows.iter().find(|row| row.key == key) else {
@@ -193,7 +193,7 @@ impl Slots {
         self.put(self.lock_key(), ("acquire", self.session.clone()), value)
     }
 
-    /// Gives back the slot. `false`: another session was faster.
+    /// Releases the slot. `false`: another session was faster.
     pub(super) fn leave(&self, holding: &Holding) -> Request {
         if self.is_mutex() {
             return self.put(self.lock_key(), ("release", self.session.clone()), holding.value.clone());
@@ -231,7 +231,9 @@ pub(super) fn clean(prefix: &str) -> String {
     for part in prefix.split('/') {
         match part {
             "" | "." => {}
-            ".." if parts.last().is_some_and(|last| *last != "..") => drop(parts.pop()),
+            ".." if parts.last().is_some_and(|last| *last != "..") => {
+                parts.pop();
+            }
             part => parts.push(part),
         }
     }

@@ -1,4 +1,4 @@
-//! `migrate`: says what will move from Consul, connects both clusters during the move, and compares them.
+//! `migrate`: reports what will move from Consul, connects both clusters during the move, and compares them.
 
 mod bridge;
 mod check;

@@ -1,9 +1,10 @@
 //! `operator autopilot`: the settings of Autopilot, and the health of the servers.
 
+use crate::cli::args::text;
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use serde::Deserialize;
@@ -50,12 +51,9 @@ fn show_settings(settings: &Map<String, Value>) -> String {
 }
 
 pub(crate) fn set_config_arguments(command: Command) -> Command {
-    let option = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
-    let number = |name, help| option(name, "N", help).value_parser(clap::value_parser!(u64));
+    let number = |name, help| text(name, "N", help).value_parser(clap::value_parser!(u64));
     let span = |name, help| {
-        option(name, "DURATION", help).value_parser(|text: &str| parse_duration(text).map(|_| text.to_owned()))
+        text(name, "DURATION", help).value_parser(|text: &str| parse_duration(text).map(|_| text.to_owned()))
     };
     client::server_options(
         command

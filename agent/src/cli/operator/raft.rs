@@ -111,7 +111,7 @@ pub(crate) fn recover(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     Ok(Output::text(done))
 }
 
-/// What is said before and after the recovery of a cluster that runs Paxos.
+/// Printed before and after the recovery of a cluster that runs Paxos.
 const LEAVES_PAXOS: &str =
     "A server that is left alone goes on with Raft. For Paxos, restore a snapshot in a new cluster.\n";
 

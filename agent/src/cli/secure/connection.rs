@@ -25,7 +25,7 @@ pub(super) fn selected(matches: &ArgMatches, world: &World) -> Result<Folder, Fa
 pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Failure> {
     let mut added = Folder::all(matches)?;
     let first = added.remove(0);
-    let ask = |(folder, server): (&Folder, Address)| {
+    let primary_known_to = |folder: &Folder, server: Address| {
         // The environment may name an agent of another cluster, which must not get this folder's token.
         let given =
             |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
@@ -40,7 +40,7 @@ pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Fai
         agent["Config"]["PrimaryDatacenter"].as_str().filter(|_| agent["Config"]["Server"] == true).map(str::to_owned)
     };
     let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
-    let running = servers.take(SERVERS_MAX).find_map(ask);
+    let running = servers.take(SERVERS_MAX).find_map(|(folder, server)| primary_known_to(folder, server));
     let is_primary = |folder: &Folder| {
         running.clone().or_else(|| folder.setting("/primary_datacenter")).is_some_and(|name| folder.is_of(&name))
     };

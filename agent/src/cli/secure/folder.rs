@@ -41,7 +41,7 @@ pub(super) struct Cluster {
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) cluster: Cluster,
-    /// Of the names of its files; empty for the datacenter of `secure init`.
+    /// The prefix of its files' names; empty for the datacenter of `secure init`.
     prefix: String,
 }
 
@@ -54,7 +54,7 @@ pub(super) fn datacenter_flag() -> Arg {
 }
 
 impl Folder {
-    /// Of a new primary datacenter.
+    /// The folder of a new primary datacenter.
     pub(super) const fn new(path: PathBuf, cluster: Cluster) -> Self {
         Self { path, cluster, prefix: String::new() }
     }
@@ -121,7 +121,8 @@ impl Folder {
         files::write(&self.operator(), &format!("{}{CLUSTER}", self.prefix), PRIVATE, &files::json(&self.cluster))
     }
 
-    /// Of invitations. All datacenters trust one key, so this keeps an invitation from being used once in each.
+    /// The audience of invitations. All datacenters trust one key, so this keeps an invitation from being used once in
+    /// each.
     pub(super) fn audience(&self) -> String {
         format!("{}{ISSUER}", self.prefix)
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::Path;
 
-/// What a new agent is given, in one word.
+/// What a new agent needs to join. It is encoded as one command-line argument.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Invitation {
     node: String,

@@ -39,7 +39,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let [gone, dry_run] = ["gone", "dry-run"].map(|flag| matches.get_one::<bool>(flag) == Some(&true));
+    let gone = matches.get_one::<bool>("gone") == Some(&true);
+    let dry_run = matches.get_one::<bool>("dry-run") == Some(&true);
     if gone && word(matches, "node").is_none() {
         let (client, datacenter) = connect(matches, world)?;
         return revoke_gone(&client, &datacenter, dry_run);

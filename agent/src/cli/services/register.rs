@@ -1,28 +1,24 @@
 //! `services register`: from files, or from flags.
 
+use crate::cli::args::{text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{Failure, Output, World};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{ArgMatches, Command, value_parser};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let text = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
-    let many =
-        |name: &'static str, value: &'static str, help: &'static str| text(name, value, help).action(ArgAction::Append);
     client::options(command.args(check_flags("none")).args([
         text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
         text("id", "ID", "Id of this instance; its name if not given"),
         text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
-        many("meta", "KEY=VALUE", "Metadata (repeatable)"),
+        texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
         text("name", "NAME", "Name of the service"),
         text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
         text("socket", "PATH", "Unix socket of the service, instead of address and port"),
-        many("tag", "TAG", "Tag (repeatable)"),
-        many("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
+        texts("tag", "TAG", "Tag (repeatable)"),
+        texts("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
         super::files_argument(),
     ]))
 }

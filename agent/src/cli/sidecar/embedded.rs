@@ -87,7 +87,7 @@ impl AgentConfig {
         if let Some(invitation) = flags.one("invitation") {
             args.paths.insert(0, accept(&invitation, flags)?);
         }
-        let data_dir = (args.paths.is_empty() && !is_given("data-dir")).then(TemporaryDir::new).transpose()?;
+        let data_dir = if args.paths.is_empty() && !is_given("data-dir") { Some(TemporaryDir::new()?) } else { None };
         if let Some(TemporaryDir(path)) = &data_dir {
             args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path.to_string_lossy())));
         }

@@ -65,8 +65,14 @@ struct AgentClient<'a> {
 
 impl<'a> AgentClient<'a> {
     fn new(client: &'a Client, embedded: Option<&'a EmbeddedAgent>) -> Self {
-        let (token_version, token_change, token_changed_at, token_failed_at) = Default::default();
-        Self { client, token_version, token_change, token_changed_at, token_failed_at, embedded }
+        Self {
+            client,
+            token_version: Cell::new(0),
+            token_change: Notify::new(),
+            token_changed_at: Cell::new(None),
+            token_failed_at: Cell::new(None),
+            embedded,
+        }
     }
 
     fn run(&self, sidecar: &Sidecar) -> Result<Output, Failure> {

@@ -70,7 +70,7 @@ struct OperationError {
 pub(super) struct Catalog<'a> {
     pub(super) client: &'a Client,
     pub(super) settings: &'a Settings,
-    /// Of the lock, once it is held. The servers refuse the writes of a former holder.
+    /// The lock's sequencer, once it is held. With it, the servers refuse the writes of a former holder.
     pub(super) sequencer: Option<&'a str>,
 }
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const SOURCE: (&str, &str) = ("external-source", "kubernetes");
 const NAMESPACE: &str = "external-k8s-ns";
 const SERVICE: &str = "external-k8s-service";
-/// Of all annotations, in bytes. Every instance repeats them.
+/// Maximum total size of the annotations in bytes. Every instance repeats them.
 const ANNOTATIONS_MAX: usize = 8 << 10;
 
 /// The addresses of the Nodes, or why they are unknown.

@@ -77,9 +77,15 @@ impl Mirror {
         for id in self.ids.remove(key).into_iter().flatten() {
             let mut claims = self.wanted.remove(&id).unwrap_or_default();
             former.extend(claims.extract_if(.., |(owner, _)| owner == key).map(|(_, instance)| (id.clone(), instance)));
-            self.wanted.extend((!claims.is_empty()).then_some((id, claims)));
+            if !claims.is_empty() {
+                self.wanted.insert(id, claims);
+            }
         }
-        for instance in converted.map_err(|skip| self.skipped.insert(key.clone(), skip)).into_iter().flatten() {
+        let instances = converted.unwrap_or_else(|skip| {
+            self.skipped.insert(key.clone(), skip);
+            Vec::new()
+        });
+        for instance in instances {
             let id = instance.registration.id.to_lowercase();
             if former.remove(&id).as_ref() != Some(&instance) {
                 changed.push(id.clone());
@@ -129,7 +135,8 @@ impl Mirror {
                 self.stored.remove(&id);
                 self.stored.extend(result.map(|row| (id, row)));
             } else if let Some((_, error)) = errors.range(first..first + operations.len()).next() {
-                // The permission for the node suffices to remove what would go on passing.
+                // An instance whose check could not be made critical would stay passing, so it is deleted instead.
+                // Write permission for the node suffices for that.
                 if self.stored.contains_key(&id)
                     && result.is_some_and(|row| row.checks.iter().any(|(_, passes)| !passes))
                 {

@@ -205,7 +205,7 @@ impl Writer<'_> {
             self.next_refresh = now();
             self.is_current = false;
             self.runner.log(vec![error.to_string()]);
-            // A standby has the outage for which its predecessor gave up.
+            // A standby that cannot list Kubernetes has the same outage as its predecessor, and gives up at once.
             let is_hopeless = !self.has_listed && matches!(error, SyncError::Watch(_));
             if is_hopeless || now().since(*self.failing_since.get_or_insert_with(now)) > FAILURE_MAX {
                 // If this fails too, the free lock is the report.

@@ -66,7 +66,9 @@ impl Source {
     pub(super) fn apply_node(&mut self, event: Event<Option<String>>) {
         let mut has_changed = !matches!(event, Event::Changed(..));
         self.nodes.apply("nodes", event, |_, _| has_changed = true);
-        self.changed.extend(self.node_ports.iter().take_while(|_| has_changed).cloned());
+        if has_changed {
+            self.changed.extend(self.node_ports.iter().cloned());
+        }
     }
 
     pub(super) fn needs_nodes(&self) -> bool {

@@ -40,7 +40,8 @@ impl Xds {
             Some((scheme, address)) => (socket(resolve(address)?), scheme.eq_ignore_ascii_case("https")),
             None => (socket(resolve(&url)?), false),
         };
-        Ok(Self { address, tls: is_encrypted.then(|| tls(authorities, options)).transpose()? })
+        let tls = if is_encrypted { Some(tls(authorities, options)?) } else { None };
+        Ok(Self { address, tls })
     }
 
     /// A warning if the port is closed, for which Envoy would wait silently.

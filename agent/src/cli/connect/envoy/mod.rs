@@ -188,7 +188,7 @@ fn configuration(
             let given = word(matches, "address").map(|address| gateway::address(&address)).transpose()?;
             let (host, port) = given.unwrap_or_else(|| (registration.address.clone(), registration.port));
             let host = if host.is_empty() { "127.0.0.1" } else { &host };
-            (port != 0).then(|| endpoint::resolve(&format!("{host}:{port}"))).transpose()?
+            if port == 0 { None } else { Some(endpoint::resolve(&format!("{host}:{port}"))?) }
         }
         _ => None,
     };
@@ -209,7 +209,9 @@ fn configuration(
     };
     let configuration = bootstrap.render(world.env)?;
     // With -bootstrap, Envoy may run later or elsewhere. Without it, no `Output` is printed: Envoy replaces the process.
-    if let Some(warning) = (!is_on(matches, "bootstrap")).then(|| bootstrap.xds.warning()).flatten() {
+    if !is_on(matches, "bootstrap")
+        && let Some(warning) = bootstrap.xds.warning()
+    {
         let _ = writeln!(io::stderr(), "{warning}");
     }
     Ok(configuration)

@@ -63,7 +63,7 @@ impl<'a> Directory<'a> {
         self.remove(self.ids(UNVERIFIED)?.into_iter().filter(|id| id / NANOS_PER_MS < before_ms), UNVERIFIED)
     }
 
-    /// One file that cannot be removed does not keep the others.
+    /// Continues with the other files if one cannot be removed.
     fn remove(&self, ids: impl Iterator<Item = u64>, suffix: &str) -> Result<(), DirectoryError> {
         let mut result = Ok(());
         for path in ids.map(|id| self.path(id, suffix)) {

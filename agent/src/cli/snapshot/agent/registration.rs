@@ -42,8 +42,8 @@ impl<'a> Registration<'a> {
         let mut is_registered = false;
         let mut logged = None;
         loop {
-            let health = status.borrow_and_update().health(clock::unix_ms());
-            let reported = self.report(&mut is_registered, health).await;
+            let (health, output) = status.borrow_and_update().health(clock::unix_ms());
+            let reported = self.report(&mut is_registered, health, &output).await;
             let error = reported.err().map(|error| error.with_rule());
             match &error {
                 _ if error == logged => {}
@@ -55,7 +55,7 @@ impl<'a> Registration<'a> {
         }
     }
 
-    async fn report(&self, is_registered: &mut bool, (health, output): (Health, String)) -> Result<(), ClientError> {
+    async fn report(&self, is_registered: &mut bool, health: Health, output: &str) -> Result<(), ClientError> {
         let path = self.settings.path.display();
         // An expired check shows its last output.
         let heartbeat = format!("heartbeat of lictor snapshot agent for {path}; without it, restart that process");
@@ -70,7 +70,7 @@ impl<'a> Registration<'a> {
             self.update(ALIVE, Health::Passing, &heartbeat).await?;
             *is_registered = true;
         }
-        let updated = self.update(SAVING, health, &output).await;
+        let updated = self.update(SAVING, health, output).await;
         *is_registered = !updated.as_ref().is_err_and(ClientError::is_not_found);
         updated
     }

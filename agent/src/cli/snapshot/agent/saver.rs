@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// Backoff after a failure, and the longest wait between two looks at the clock.
+/// Backoff after a failure, and the longest sleep before the clock is read again.
 const PAUSE: Duration = Duration::from_secs(5);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Failed requests in a row, a second apart, after which the lock counts as lost. Enough for an election.
@@ -179,7 +179,7 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    /// Takes in the lock's value.
+    /// Updates the status from the lock's value.
     fn observe(&self, value: &[u8]) {
         self.recorded.set(serde_json::from_slice(value).ok());
         self.set_error(|status| &mut status.lock_error, None);

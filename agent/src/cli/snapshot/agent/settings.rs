@@ -136,7 +136,7 @@ impl Given {
                 given.values.insert(flag, Value { text, origin: format!("-{flag}") });
             }
         }
-        // Before any error is returned, so that it has this form too.
+        // Before any error is returned, so that the error is printed as JSON too.
         if given.text("log-json").as_deref() == Some("true") {
             console::use_json();
         }
@@ -155,7 +155,9 @@ impl Given {
             let origin = format!("{}: snapshot_agent.{key}", block.file);
             match KEYS.iter().find(|(_, known)| *known == key) {
                 Some((flag, _)) if values.contains_key(flag) => errors.push(SettingsError::Repeated(origin)),
-                Some(&(flag, _)) => drop(values.insert(flag, Value { text, origin })),
+                Some(&(flag, _)) => {
+                    values.insert(flag, Value { text, origin });
+                }
                 None if key.split('.').any(|part| CLOUD_BLOCKS.contains(&part)) => {
                     errors.push(SettingsError::Cloud(origin));
                 }
