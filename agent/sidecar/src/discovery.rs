@@ -42,7 +42,7 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// Why there is no instance.
-    pub(crate) fn absence(&self) -> String {
+    pub(crate) fn absence_reason(&self) -> String {
         let mut reasons: Vec<String> = self.excluded.iter().map(|(why, count)| format!("{count} {why}")).collect();
         if self.filtered {
             reasons.push("the token may not read the service or its nodes".to_owned());
@@ -127,7 +127,7 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
 }
 
 /// Never returns. While queries fail, the upstream keeps its instances.
-pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
+pub(crate) async fn watch(agent: &impl Agent, upstream: &Upstream) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
     retry.cursor.advance(Some(upstream.index()).filter(|index| *index > 0));
     let mut recovery_end = Instant(0);

@@ -18,7 +18,7 @@ pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Op
     let mut usable: Vec<_> = [first].into_iter().chain(targets).filter(|target| target.size() > 0).cloned().collect();
     // A target with healthy instances is preferred to one that has only retained instances.
     usable.sort_by_cached_key(|target| !target.has_healthy());
-    let position = usable.iter().position(|target| target.admits()).unwrap_or(0);
+    let position = usable.iter().position(|target| target.should_try()).unwrap_or(0);
     let chosen = if usable.is_empty() { Arc::clone(first) } else { usable.remove(position) };
     Some((chosen, Fallbacks(usable.into_iter())))
 }

@@ -115,7 +115,7 @@ impl Sidecar {
                 registration.maintain(phases).await;
             }
         };
-        let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::follow(agent, upstream)));
+        let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::watch(agent, upstream)));
         let discovery = async {
             join(watches, discovery::apply_zone(agent, settings, &self.proxy)).await;
             std::future::pending().await

@@ -4,7 +4,7 @@ use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
-use crate::proxy::{Awaited, Endpoint, Peer};
+use crate::proxy::{Endpoint, Peer, UploadWait};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
@@ -32,7 +32,7 @@ pub(crate) struct Upstream {
     /// Maximum number of requests or connections in progress.
     active_max: u64,
     state: Mutex<State>,
-    warnings: Seldom,
+    log_throttle: Seldom,
 }
 
 struct State {
@@ -45,7 +45,7 @@ struct State {
     is_current: bool,
     has_healthy: bool,
     /// The reason to give while there is no instance.
-    absence: String,
+    absence_reason: String,
     /// Set while it is suspended.
     probe_at: Option<Instant>,
     /// Requests that have ended with 502 to 504 since the last success.
@@ -61,7 +61,7 @@ pub(crate) enum Delivery {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoInstance {
+pub(crate) enum NoInstanceError {
     #[error("no healthy instance: {0}")]
     Absent(String),
     #[error("{0} requests or connections are in progress, which is the upstream's limit")]
@@ -78,7 +78,7 @@ impl Upstream {
             index: 0,
             is_current: false,
             has_healthy: false,
-            absence: "the agent has not responded yet".to_owned(),
+            absence_reason: "the agent has not responded yet".to_owned(),
             probe_at: None,
             unserved: 0,
         };
@@ -89,7 +89,7 @@ impl Upstream {
             tls: None,
             active_max: u64::MAX,
             state: Mutex::new(state),
-            warnings: Seldom::new(),
+            log_throttle: Seldom::new(),
         }
     }
 
@@ -129,7 +129,7 @@ impl Upstream {
         let before = (state.index != 0).then(|| (state.balancer.values().len(), state.has_healthy));
         state.index = listing.index;
         state.is_current = true;
-        state.absence = listing.absence();
+        state.absence_reason = listing.absence_reason();
         state.has_healthy = listing.instances.len() > listing.retained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.options, self.tls.clone()));
         state.balancer.update(clock::now(), listing.instances, create);
@@ -145,14 +145,14 @@ impl Upstream {
         let mut state = self.state();
         state.is_current = false;
         if state.balancer.values().len() == 0 {
-            state.absence = format!("the lookup fails: {error}");
+            state.absence_reason = format!("the lookup fails: {error}");
         }
     }
 
     /// Makes traffic prefer the failover targets until an attempt here succeeds.
     pub(crate) fn suspend(&self) {
         let was_suspended = self.state().probe_at.replace(clock::now() + PROBE_INTERVAL).is_some();
-        if !was_suspended && self.warnings.lets() {
+        if !was_suspended && self.log_throttle.lets() {
             tracing::warn!(upstream = %self.spec, "no instance is serving; failing over");
         }
     }
@@ -168,7 +168,7 @@ impl Upstream {
     }
 
     /// Whether the caller should try it before its failover targets. While it is suspended, few callers do.
-    pub(crate) fn admits(&self) -> bool {
+    pub(crate) fn should_try(&self) -> bool {
         let now = clock::now();
         let mut state = self.state();
         let Some(probe_at) = &mut state.probe_at else { return true };
@@ -180,14 +180,14 @@ impl Upstream {
     }
 
     /// Chooses the instance for a first attempt.
-    pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstance> {
+    pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstanceError> {
         let now = clock::now();
         let mut state = self.state();
         if state.counters.active >= self.active_max {
-            return Err(NoInstance::Limit(self.active_max));
+            return Err(NoInstanceError::Limit(self.active_max));
         }
         state.budget.deposit(now);
-        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstance::Absent(state.absence.clone()))
+        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstanceError::Absent(state.absence_reason.clone()))
     }
 
     /// Chooses the instance for another attempt, if one is allowed.
@@ -230,7 +230,7 @@ impl Upstream {
     /// Counts and logs a request or connection that no instance has served.
     pub(crate) fn failed(&self, error: &dyn std::error::Error) {
         self.count(|counters| counters.errors += 1);
-        if self.options.logs_access || self.warnings.lets() {
+        if self.options.logs_access || self.log_throttle.lets() {
             tracing::warn!(upstream = %self.spec, "{error}");
         }
     }
@@ -258,9 +258,9 @@ pub(crate) struct Lease {
     started: Instant,
     progress: Progress,
     /// Set if the request's body is streamed.
-    pub(crate) upload: Option<watch::Receiver<Awaited>>,
+    pub(crate) upload: Option<watch::Receiver<UploadWait>>,
     /// Set if the attempt is logged.
-    pub(crate) access: Option<Box<Access>>,
+    pub(crate) access: Option<Box<AccessLogEntry>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -272,7 +272,7 @@ enum Progress {
 }
 
 #[derive(Default)]
-pub(crate) struct Access {
+pub(crate) struct AccessLogEntry {
     pub(crate) request: Option<String>,
     pub(crate) status: Option<u16>,
 }
@@ -282,7 +282,7 @@ impl Lease {
         &self.upstream.options
     }
 
-    pub(crate) fn awaited(&self) -> Option<Awaited> {
+    pub(crate) fn awaited(&self) -> Option<UploadWait> {
         self.upload.as_ref().map(|upload| *upload.borrow())
     }
 
@@ -309,7 +309,7 @@ impl Lease {
             Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => Progress::Ended("ok"),
             Outcome::Error => Progress::Ended("error"),
             Outcome::Failure => Progress::Ended("failed"),
-            Outcome::Abandoned(_) | Outcome::Stalled(_) if self.awaited() == Some(Awaited::Client) => {
+            Outcome::Abandoned(_) | Outcome::Stalled(_) if self.awaited() == Some(UploadWait::Client) => {
                 return self.discard();
             }
             Outcome::Abandoned(_) | Outcome::Stalled(_) => Progress::Ended("cancelled"),
@@ -334,7 +334,9 @@ impl Drop for Lease {
             self.discard();
         }
         self.report(Outcome::Abandoned);
-        if let (Some(Access { request, status }), Progress::Ended(result)) = (self.access.as_deref(), self.progress) {
+        if let (Some(AccessLogEntry { request, status }), Progress::Ended(result)) =
+            (self.access.as_deref(), self.progress)
+        {
             let upstream = &self.upstream.spec;
             let instance = &self.endpoint.address;
             let ms = clock::now().since(self.started).as_millis();

@@ -1,7 +1,7 @@
 //! `agent`: reads the configuration and starts the runtime.
 
 use super::os::host;
-use super::verb::{Failure, Output};
+use super::verb::{CommandError, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
 use lictor_config::entries::MeshBootstrap;
@@ -15,15 +15,15 @@ use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(error) = signals::survive_harmless() {
-        return Output::complaint(format!("==> signals cannot be handled: {error}"), 1).print();
+        return Output::stderr_line(format!("==> signals cannot be handled: {error}"), 1).print();
     }
-    let refuse = |problem: Failure| Output::complaint(format!("==> {problem}"), 1).print();
+    let refuse = |problem: CommandError| Output::stderr_line(format!("==> {problem}"), 1).print();
     let args = match flags::read(matches) {
         Ok(args) => args,
         Err(error) => return refuse(error.into()),
     };
     match load(args.clone()) {
-        Ok((sources, resolved)) => match follow(sources, &resolved) {
+        Ok((sources, resolved)) => match with_watches(sources, &resolved) {
             Ok(sources) => lictor_runtime::run(resolved, sources),
             Err(problem) => refuse(problem),
         },
@@ -52,26 +52,26 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
 }
 
 /// Validates the configured watches. They start with the agent, and end when the result is dropped.
-pub(crate) fn follow(sources: Sources, resolved: &Resolved) -> Result<Box<dyn Configured + Send>, Failure> {
+pub(crate) fn with_watches(sources: Sources, resolved: &Resolved) -> Result<Box<dyn Configured + Send>, CommandError> {
     watches::read(resolved)?;
-    Ok(Box::new(Followed { sources, watches: None }))
+    Ok(Box::new(AgentSources { sources, watches: None }))
 }
 
 /// The configuration, and the watches that it asks for.
-struct Followed {
+struct AgentSources {
     sources: Sources,
     /// `None` until the agent has started.
     watches: Option<Watches>,
 }
 
-impl Configured for Followed {
+impl Configured for AgentSources {
     /// Also starts and stops watches. If one of them is not valid, all stay as they are.
     fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded> {
         let refused = |refused| Reloaded { refused, ..Reloaded::default() };
         let mut read = self.sources.read_again(&host::gather()).map_err(|error| refused(error.texts()))?;
         let mut texts: Vec<String> = read.refused.iter().flat_map(ConfigError::texts).collect();
         if let Some(watches) = &mut self.watches
-            && let Err(failure) = watches.follow(&read.config)
+            && let Err(failure) = watches.update(&read.config)
         {
             texts.push(failure.to_string());
         }
@@ -102,7 +102,7 @@ impl Configured for Followed {
     }
 
     fn started(&mut self, config: &Resolved, api: LocalApi) {
-        if let Err(failure) = self.watches.insert(Watches::new(api)).follow(config) {
+        if let Err(failure) = self.watches.insert(Watches::new(api)).update(config) {
             tracing::error!("{failure}");
         }
     }

@@ -1,6 +1,6 @@
 //! Helpers that declare flags and read their values.
 
-use super::verb::Failure;
+use super::verb::CommandError;
 use clap::{Arg, ArgAction, ArgMatches};
 
 /// A flag that takes a value.
@@ -14,11 +14,11 @@ pub(crate) fn texts(name: &'static str, value: &'static str, help: &'static str)
 }
 
 /// The value of a flag, unless it is empty.
-pub(crate) fn word(matches: &ArgMatches, name: &str) -> Option<String> {
+pub(crate) fn flag_value(matches: &ArgMatches, name: &str) -> Option<String> {
     matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned()
 }
 
-pub(crate) fn words(matches: &ArgMatches, name: &str) -> Vec<String> {
+pub(crate) fn flag_values(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.try_get_many::<String>(name).ok().flatten().into_iter().flatten().cloned().collect()
 }
 
@@ -26,8 +26,8 @@ pub(crate) fn is_on(matches: &ArgMatches, name: &str) -> bool {
     matches.try_get_one::<bool>(name).ok().flatten() == Some(&true)
 }
 
-pub(crate) fn required(matches: &ArgMatches, name: &str) -> Result<String, Failure> {
-    word(matches, name).ok_or_else(|| Failure::Usage(format!("Missing required '-{name}' flag")))
+pub(crate) fn required(matches: &ArgMatches, name: &str) -> Result<String, CommandError> {
+    flag_value(matches, name).ok_or_else(|| CommandError::Usage(format!("Missing required '-{name}' flag")))
 }
 
 /// The positional arguments. Commands check their number themselves, so that the errors are Consul's.

@@ -1,7 +1,7 @@
 //! `check`: runs a check of the agent, and shows the last changes of its status.
 
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use super::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use client::Client;
@@ -24,15 +24,15 @@ struct Check {
     output: String,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let id = given(matches);
     let path = format!("/v1/agent/check/run/{}", client::escape(id));
-    client.expect(reqwest::Method::PUT, &path, &[], Vec::new()).map_err(refused(&client, id))?;
+    client.send_ok(reqwest::Method::PUT, &path, &[], Vec::new()).map_err(refused(&client, id))?;
     let checks: BTreeMap<String, Check> = client.get("/v1/agent/checks", &[])?;
     let check = checks.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(id)).map(|(_, check)| check);
     let Some(Check { status, output }) = check else {
-        return Err(Failure::Refused(format!("check {id:?} was removed meanwhile")));
+        return Err(CommandError::Refused(format!("check {id:?} was removed meanwhile")));
     };
     Ok(Output { code: if status == "passing" { 0 } else { 2 }, ..Output::line(format_args!("{status}\n{output}")) })
 }
@@ -53,8 +53,8 @@ struct Transition {
     output: String,
 }
 
-pub(crate) fn history(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn history(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let id = given(matches);
     let format = Format::read(matches)?;
     let node = matches.get_one::<String>("node").filter(|node| !node.is_empty());
@@ -66,7 +66,7 @@ pub(crate) fn history(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     }
     let row = |Transition { time, status, output }| vec![time, status, output];
     let rows: Vec<Vec<String>> = transitions.into_iter().map(row).collect();
-    Ok(Output::table(table::render(&["Time", "Status", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Time", "Status", "Output"], &rows, environment.bold)))
 }
 
 fn given(matches: &ArgMatches) -> &str {
@@ -74,14 +74,14 @@ fn given(matches: &ArgMatches) -> &str {
 }
 
 /// The failure of a request about a check, with the id that was probably meant.
-fn refused(client: &Client, id: &str) -> impl FnOnce(client::ClientError) -> Failure {
+fn refused(client: &Client, id: &str) -> impl FnOnce(client::ClientError) -> CommandError {
     move |error| {
         let known = || client.get::<BTreeMap<String, Check>>("/v1/agent/checks", &[]).unwrap_or_default();
-        let meant = if error.is_not_found() {
+        let suggestion = if error.is_not_found() {
             nearest(id, known().keys().map(String::as_str)).map(str::to_owned)
         } else {
             None
         };
-        Failure::doing(format!("Error querying check {id:?}"))(error).hint(meant)
+        CommandError::context(format!("Error querying check {id:?}"))(error).hint(suggestion)
     }
 }

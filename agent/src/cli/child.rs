@@ -25,9 +25,9 @@ pub(crate) enum Input {
     /// A pipe from this process. The terminal sends its signals to the program directly.
     Pipe,
     /// This process's own input. Only programs in its process group can read from a terminal.
-    Ours,
+    Inherit,
     /// Nothing. The program gets its own process group, so that everything it starts is stopped with it.
-    Nothing,
+    Null,
 }
 
 impl Program {
@@ -43,7 +43,7 @@ impl Program {
 
     /// # Errors
     /// When it cannot be started; the error names the program.
-    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Running> {
+    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<RunningProgram> {
         let mut command = self.command();
         if self.in_agent {
             process::hide_manager(&mut command);
@@ -51,21 +51,21 @@ impl Program {
         command.envs(variables.iter().copied());
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),
-            Input::Ours => command.stdin(Stdio::inherit()),
-            Input::Nothing => os::process::use_own_group(command.stdin(Stdio::null())),
+            Input::Inherit => command.stdin(Stdio::inherit()),
+            Input::Null => os::process::use_own_group(command.stdin(Stdio::null())),
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
         let child = command.spawn().map_err(named)?;
         let pid = process::pid(&child);
-        Ok(Running { child, pid, leads_group: input == Input::Nothing })
+        Ok(RunningProgram { child, pid, leads_group: input == Input::Null })
     }
 
     /// Runs the program until it ends, with this input. Signals are passed on to it meanwhile.
     ///
     /// # Errors
     /// When it cannot be started or waited for.
-    pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Ended> {
+    pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Exit> {
         let mut running = self.start(&[variable], Input::Pipe)?;
         let stdin = running.child.stdin.take();
         let feed = async move {
@@ -76,14 +76,14 @@ impl Program {
             std::future::pending::<()>().await;
         };
         tokio::pin!(feed);
-        let mut asked = false;
+        let mut stop_requested = false;
         loop {
             tokio::select! {
-                status = running.ended() => return status.map(|status| Ended { status, asked }),
+                status = running.wait() => return status.map(|status| Exit { status, stop_requested }),
                 () = &mut feed => {}
-                heard = signals.next() => {
-                    asked |= matches!(heard, Signal::SIGINT | Signal::SIGTERM | Signal::SIGHUP);
-                    running.signal(heard);
+                signal = signals.next() => {
+                    stop_requested |= matches!(signal, Signal::SIGINT | Signal::SIGTERM | Signal::SIGHUP);
+                    running.signal(signal);
                 }
             }
         }
@@ -92,23 +92,23 @@ impl Program {
 
 /// How a program ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct Exit {
     pub(crate) status: ExitStatus,
     /// Whether a signal that asks to stop arrived meanwhile.
-    pub(crate) asked: bool,
+    pub(crate) stop_requested: bool,
 }
 
 /// A running program.
-pub(crate) struct Running {
+pub(crate) struct RunningProgram {
     child: Child,
     /// `None` once it has ended.
     pid: Option<Pid>,
     leads_group: bool,
 }
 
-impl Running {
+impl RunningProgram {
     /// Waits until the program ends.
-    pub(crate) async fn ended(&mut self) -> io::Result<ExitStatus> {
+    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await;
         self.pid = None;
         status

@@ -1,7 +1,7 @@
 //! `config`: writes, reads, lists and deletes the config entries of the service mesh.
 
-use super::args::{is_on, operands, text, word, words};
-use super::verb::{Failure, Output, World};
+use super::args::{flag_value, flag_values, is_on, operands, text};
+use super::verb::{CommandError, Environment, Output};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
@@ -33,7 +33,7 @@ fn mesh_name() -> String {
 }
 
 impl EntryId {
-    fn from_flags(matches: &ArgMatches) -> Result<Self, Failure> {
+    fn from_flags(matches: &ArgMatches) -> Result<Self, CommandError> {
         Ok(Self { kind: required(matches, "kind")?, name: required(matches, "name")? })
     }
 
@@ -48,8 +48,8 @@ impl fmt::Display for EntryId {
     }
 }
 
-fn required(matches: &ArgMatches, flag: &str) -> Result<String, Failure> {
-    word(matches, flag).ok_or_else(|| Failure::Usage(format!("Must specify the -{flag} parameter")))
+fn required(matches: &ArgMatches, flag: &str) -> Result<String, CommandError> {
+    flag_value(matches, flag).ok_or_else(|| CommandError::Usage(format!("Must specify the -{flag} parameter")))
 }
 
 fn kind_flag() -> Arg {
@@ -76,9 +76,11 @@ fn cas_query(matches: &ArgMatches) -> Vec<(&'static str, String)> {
 }
 
 /// The entry in a file, as JSON.
-fn load(path: &str) -> Result<(EntryId, Vec<u8>), Failure> {
-    let text = data::text_in_file(path).map_err(|error| Failure::Usage(format!("Failed to load data: {error}")))?;
-    let invalid = |error: &dyn fmt::Display| Failure::Usage(format!("Failed to decode config entry input: {error}"));
+fn load(path: &str) -> Result<(EntryId, Vec<u8>), CommandError> {
+    let text =
+        data::text_in_file(path).map_err(|error| CommandError::Usage(format!("Failed to load data: {error}")))?;
+    let invalid =
+        |error: &dyn fmt::Display| CommandError::Usage(format!("Failed to decode config entry input: {error}"));
     let entry = lictor_config::entries::parse(&text).map_err(|error| invalid(&error))?;
     let json = serde_json::to_vec(&entry).map_err(|error| invalid(&error))?;
     Ok((serde_json::from_slice(&json).map_err(|error| invalid(&error))?, json))
@@ -89,23 +91,25 @@ fn write_arguments(command: Command) -> Command {
     client::server_options(command.args(cas_flags("Write only if the entry is still at -modify-index")).arg(file))
 }
 
-fn write(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let [path] = &words(matches, "operands")[..] else {
+fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let [path] = &flag_values(matches, "operands")[..] else {
         let usage = "Must provide exactly one positional argument to specify the config entry to write";
-        return Err(Failure::Usage(usage.to_owned()));
+        return Err(CommandError::Usage(usage.to_owned()));
     };
     let (id, json) = load(path)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let response =
-        client.ask(Method::PUT, "/v1/config", &cas_query(matches), json).and_then(|response| match response.status {
+        client.send_blocking(Method::PUT, "/v1/config", &cas_query(matches), json).and_then(|response| match response
+            .status
+        {
             200 => Ok((client.parse(&response.body)?, response)),
             _ => Err(response.into()),
         });
-    if let (true, response) = response.map_err(Failure::doing(format!("Error writing config entry {id}")))? {
+    if let (true, response) = response.map_err(CommandError::context(format!("Error writing config entry {id}")))? {
         let stderr = response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default();
         Ok(Output { stderr, ..Output::line(format_args!("Config entry written: {id}")) })
     } else {
-        Err(Failure::Refused(format!("Config entry not updated: {id}")))
+        Err(CommandError::Refused(format!("Config entry not updated: {id}")))
     }
 }
 
@@ -113,10 +117,10 @@ fn read_arguments(command: Command) -> Command {
     client::server_options(command.args([kind_flag(), name_flag()]))
 }
 
-fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let id = EntryId::from_flags(matches)?;
-    let doing = Failure::doing(format!("Error reading config entry {id}"));
-    let Members::<Box<RawValue>>(mut fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
+    let context = CommandError::context(format!("Error reading config entry {id}"));
+    let Members::<Box<RawValue>>(mut fields) = environment.client(matches)?.get(&id.path(), &[]).map_err(context)?;
     // Consul's command prints the durations of a resolver first.
     fields.sort_by_key(|(key, _)| !key.ends_with("Timeout"));
     let shown = fields.iter().filter(|(key, _)| key != "Hash");
@@ -128,12 +132,12 @@ fn list_arguments(command: Command) -> Command {
     client::server_options(command.args([kind_flag(), text("filter", "EXPRESSION", "Only entries that match it")]))
 }
 
-fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let kind = required(matches, "kind")?;
-    let query: Vec<_> = word(matches, "filter").map(|filter| ("filter", filter)).into_iter().collect();
-    let doing = Failure::doing(format!("Error listing config entries for kind {kind:?}"));
+    let query: Vec<_> = flag_value(matches, "filter").map(|filter| ("filter", filter)).into_iter().collect();
+    let context = CommandError::context(format!("Error listing config entries for kind {kind:?}"));
     let path = format!("/v1/config/{}", client::escape(&kind));
-    let entries: Vec<EntryId> = world.client(matches)?.get(&path, &query).map_err(doing)?;
+    let entries: Vec<EntryId> = environment.client(matches)?.get(&path, &query).map_err(context)?;
     Ok(Output::text(entries.iter().map(|entry| table::printable(&entry.name) + "\n").collect::<String>()))
 }
 
@@ -143,10 +147,10 @@ fn delete_arguments(command: Command) -> Command {
     client::server_options(command.args([kind_flag(), name_flag(), file]).args(cas))
 }
 
-fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
-    let is_named = word(matches, "kind").or_else(|| word(matches, "name")).is_some();
-    let id = match (word(matches, "filename"), is_named) {
+fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    let is_named = flag_value(matches, "kind").or_else(|| flag_value(matches, "name")).is_some();
+    let id = match (flag_value(matches, "filename"), is_named) {
         (Some(_), true) => return usage("filename can't be used with kind or name"),
         (None, false) => return usage("Must specify the -kind or -filename parameter"),
         (Some(path), false) => load(&path)?.0,
@@ -157,12 +161,12 @@ fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
         (false, 1..) => return usage("Cannot specify -modify-index without -cas"),
         _ => {}
     }
-    let client = world.client(matches)?;
-    let response = client.expect(Method::DELETE, &id.path(), &cas_query(matches), Vec::new());
-    let doing = Failure::doing(format!("Error deleting config entry {id}"));
+    let client = environment.client(matches)?;
+    let response = client.send_ok(Method::DELETE, &id.path(), &cas_query(matches), Vec::new());
+    let context = CommandError::context(format!("Error deleting config entry {id}"));
     // Without -cas, the response is an empty object.
-    if response.and_then(|body| client.parse::<Value>(&body)).map_err(doing)? == false {
-        return Err(Failure::Refused(format!("Config entry not deleted: {id}")));
+    if response.and_then(|body| client.parse::<Value>(&body)).map_err(context)? == false {
+        return Err(CommandError::Refused(format!("Config entry not deleted: {id}")));
     }
     Ok(Output::line(format_args!("Config entry deleted: {id}")))
 }

@@ -7,14 +7,14 @@ use std::path::Path;
 
 /// Why there is no data.
 #[derive(Debug)]
-pub(crate) enum Unread {
+pub(crate) enum ReadError {
     Stdin(io::Error),
     File(String, io::Error),
     Text(NotText),
 }
 
 /// The texts are those of Consul.
-impl std::fmt::Display for Unread {
+impl std::fmt::Display for ReadError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Stdin(error) => write!(f, "Failed to read stdin: {}", cause(error)),
@@ -24,7 +24,7 @@ impl std::fmt::Display for Unread {
     }
 }
 
-pub(crate) fn given(word: &str) -> Result<Vec<u8>, Unread> {
+pub(crate) fn given(word: &str) -> Result<Vec<u8>, ReadError> {
     match word.strip_prefix('@') {
         Some(path) => file(path),
         None if word == "-" => stdin(),
@@ -33,26 +33,26 @@ pub(crate) fn given(word: &str) -> Result<Vec<u8>, Unread> {
 }
 
 /// As [`given`], decoded as text in any supported encoding.
-pub(crate) fn text_given(word: &str) -> Result<String, Unread> {
-    decode(&given(word)?).map_err(Unread::Text)
+pub(crate) fn text_given(word: &str) -> Result<String, ReadError> {
+    decode(&given(word)?).map_err(ReadError::Text)
 }
 
 /// As [`in_file`], decoded as text in any supported encoding.
-pub(crate) fn text_in_file(path: &str) -> Result<String, Unread> {
-    decode(&in_file(path)?).map_err(Unread::Text)
+pub(crate) fn text_in_file(path: &str) -> Result<String, ReadError> {
+    decode(&in_file(path)?).map_err(ReadError::Text)
 }
 
 /// A file's content, or standard input (`-`).
-pub(crate) fn in_file(path: &str) -> Result<Vec<u8>, Unread> {
+pub(crate) fn in_file(path: &str) -> Result<Vec<u8>, ReadError> {
     if path == "-" { stdin() } else { file(path) }
 }
 
-fn file(path: &str) -> Result<Vec<u8>, Unread> {
-    std::fs::read(Path::new(path)).map_err(|error| Unread::File(path.to_owned(), error))
+fn file(path: &str) -> Result<Vec<u8>, ReadError> {
+    std::fs::read(Path::new(path)).map_err(|error| ReadError::File(path.to_owned(), error))
 }
 
-fn stdin() -> Result<Vec<u8>, Unread> {
+fn stdin() -> Result<Vec<u8>, ReadError> {
     let mut data = Vec::new();
-    io::stdin().read_to_end(&mut data).map_err(Unread::Stdin)?;
+    io::stdin().read_to_end(&mut data).map_err(ReadError::Stdin)?;
     Ok(data)
 }

@@ -1,7 +1,7 @@
 //! `drain`: maintenance of a service or the node, with a deadline and a minimum of instances that remain.
 
-use super::args::{is_on, text, word};
-use super::verb::{Failure, Output, World};
+use super::args::{flag_value, is_on, text};
+use super::verb::{CommandError, Environment, Output};
 use super::{client, maint};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -21,26 +21,27 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let service = word(matches, "service");
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let service = flag_value(matches, "service");
     let (path, subject) = match (&service, is_on(matches, "node")) {
         (Some(id), false) => (format!("/v1/agent/drain/service/{}", client::escape(id)), format!("service {id:?}")),
         (None, true) => ("/v1/agent/drain/node".to_owned(), "the node".to_owned()),
-        _ => return Err(Failure::Usage("Exactly one of -service or -node must be provided".to_owned())),
+        _ => return Err(CommandError::Usage("Exactly one of -service or -node must be provided".to_owned())),
     };
     let given = |name: &'static str| Some((name, matches.get_one::<String>(name)?.clone()));
     let query: Vec<_> = PARAMS.into_iter().filter_map(given).collect();
-    let (method, doing, done) = match (is_on(matches, "undo"), query.first()) {
-        (true, Some((name, _))) => return Err(Failure::Usage(format!("-{name} may not be provided with -undo"))),
+    let (method, action, done) = match (is_on(matches, "undo"), query.first()) {
+        (true, Some((name, _))) => return Err(CommandError::Usage(format!("-{name} may not be provided with -undo"))),
         (true, None) => (Method::DELETE, "ending the drain of", "Ended the drain of"),
         (false, _) => (Method::PUT, "draining", "Drained"),
     };
-    let client = world.client(matches)?;
-    if let Err(error) = client.expect(method, &path, &query, Vec::new()) {
+    let client = environment.client(matches)?;
+    if let Err(error) = client.send_ok(method, &path, &query, Vec::new()) {
         let unknown = service.filter(|_| error.is_not_found());
-        let meant = unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|meant| *meant != id));
-        return Err(Failure::doing(format!("Error {doing} {subject}"))(error).hint(meant));
+        let suggestion =
+            unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|suggestion| *suggestion != id));
+        return Err(CommandError::action(format!("Error {action} {subject}"))(error).hint(suggestion));
     }
-    let span = word(matches, "for").map(|span| format!(" for {span}")).unwrap_or_default();
+    let span = flag_value(matches, "for").map(|span| format!(" for {span}")).unwrap_or_default();
     Ok(Output::line(format!("{done} {subject}{span}")))
 }

@@ -1,7 +1,7 @@
 //! `event`: fires a user event.
 
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde::Deserialize;
@@ -18,30 +18,30 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 #[derive(Deserialize)]
-struct Fired {
+struct FiredEvent {
     #[serde(rename = "ID")]
     id: Uuid,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty());
     let Some(name) = text("name") else {
-        return Err(Failure::Usage("Event name must be specified".to_owned()));
+        return Err(CommandError::Usage("Event name must be specified".to_owned()));
     };
     if text("tag").is_some() && text("service").is_none() {
-        return Err(Failure::Usage("Cannot provide tag filter without service filter.".to_owned()));
+        return Err(CommandError::Usage("Cannot provide tag filter without service filter.".to_owned()));
     }
     let mut payload = matches.get_many::<String>("payload").into_iter().flatten();
     let body = payload.next().map(|payload| payload.clone().into_bytes()).unwrap_or_default();
     if payload.next().is_some() {
-        return Err(Failure::Usage("Too many command line arguments.".to_owned()));
+        return Err(CommandError::Usage("Too many command line arguments.".to_owned()));
     }
     let filters = ["node", "service", "tag"].into_iter();
     let query: Vec<(&str, String)> = filters.filter_map(|name| Some((name, text(name)?.clone()))).collect();
-    let client = world.client(matches)?;
-    let doing = || Failure::doing("Error firing event");
+    let client = environment.client(matches)?;
+    let context = || CommandError::context("Error firing event");
     let path = format!("/v1/event/fire/{}", client::escape(name));
-    let answer = client.expect(reqwest::Method::PUT, &path, &query, body).map_err(doing())?;
-    let fired: Fired = client.parse(&answer).map_err(doing())?;
+    let response = client.send_ok(reqwest::Method::PUT, &path, &query, body).map_err(context())?;
+    let fired: FiredEvent = client.parse(&response).map_err(context())?;
     Ok(Output::line(format_args!("Event ID: {}", fired.id)))
 }

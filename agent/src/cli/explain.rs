@@ -14,7 +14,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
     };
     match error.kind() {
         ErrorKind::DisplayHelp => Output::text(error.to_string()),
-        ErrorKind::MissingSubcommand if argv.is_empty() => Output::complaint(root.clone().render_help(), 127),
+        ErrorKind::MissingSubcommand if argv.is_empty() => Output::stderr_line(root.clone().render_help(), 127),
         ErrorKind::InvalidSubcommand => {
             let word = text(ContextKind::InvalidSubcommand);
             let (command, path) = named(root, argv);
@@ -22,14 +22,14 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
             let hint = near.map_or_else(|| ".".to_owned(), |near| format!("; did you mean {near:?}?"));
             if std::ptr::eq(command, root) {
                 if let Some(advice) = absent::advice(word) {
-                    return Output::complaint(format!("There is no command {word:?}: {advice}."), 1);
+                    return Output::stderr_line(format!("There is no command {word:?}: {advice}."), 1);
                 }
-                return Output::complaint(
+                return Output::stderr_line(
                     format!("There is no command {word:?}{hint} All are listed by: {path} -h"),
                     127,
                 );
             }
-            Output::complaint(format!("{path} has no command {word:?}{hint} All are listed by: {path} -h"), 1)
+            Output::stderr_line(format!("{path} has no command {word:?}{hint} All are listed by: {path} -h"), 1)
         }
         ErrorKind::UnknownArgument => {
             let (command, path) = named(root, argv);
@@ -46,7 +46,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 }
                 None => format!("{path} takes no argument {word:?}."),
             };
-            Output::complaint(format!("{fault} All are listed by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault} All are listed by: {path} -h"), 1)
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let (_, path) = named(root, argv);
@@ -61,15 +61,15 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 (value, Some(cause)) => format!("-{flag}={value}: {cause}."),
                 (value, None) => format!("-{flag}={value} is not possible."),
             };
-            Output::complaint(format!("{fault} What it takes is told by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault} What it takes is told by: {path} -h"), 1)
         }
         // Only the usage is printed, without the command's description, as other programs do.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let help = error.to_string();
             let usage = help.find("Usage:").map_or(help.as_str(), |start| &help[start..]);
-            Output::complaint(usage.trim_end(), 1)
+            Output::stderr_line(usage.trim_end(), 1)
         }
-        _ => Output::complaint(error.to_string().trim_end(), 1),
+        _ => Output::stderr_line(error.to_string().trim_end(), 1),
     }
 }
 

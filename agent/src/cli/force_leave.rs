@@ -1,7 +1,7 @@
 //! `force-leave`: declares that a failed member has left.
 
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::{Client, ClientError};
 use lictor_base::nearest::nearest;
@@ -15,22 +15,22 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let nodes: Vec<&String> = matches.get_many("node").into_iter().flatten().collect();
     let [node] = nodes[..] else {
-        return Err(Failure::Usage("A single node name must be specified to force leave.".to_owned()));
+        return Err(CommandError::Usage("A single node name must be specified to force leave.".to_owned()));
     };
     let flags = ["prune", "wan"].into_iter().filter(|name| matches.get_one::<bool>(name) == Some(&true));
     let query: Vec<(&str, String)> = flags.map(|name| (name, String::new())).collect();
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-    match client.expect(reqwest::Method::PUT, &path, &query, Vec::new()) {
+    match client.send_ok(reqwest::Method::PUT, &path, &query, Vec::new()) {
         Ok(_) => Ok(Output::default()),
         Err(error) => {
             let refused = matches!(error, ClientError::Status { .. });
             let hint =
                 if refused { nearest_member(&client, node, matches.get_one("wan") == Some(&true)) } else { None };
-            Err(Failure::doing("Error force leaving")(error).hint(hint))
+            Err(CommandError::context("Error force leaving")(error).hint(hint))
         }
     }
 }

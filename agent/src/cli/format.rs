@@ -1,6 +1,6 @@
 //! `-format`: output for people or for programs.
 
-use super::verb::{Failure, Output};
+use super::verb::{CommandError, Output};
 use clap::{Arg, ArgMatches};
 use serde::Serialize;
 
@@ -16,11 +16,11 @@ pub(crate) fn flag() -> Arg {
 }
 
 impl Format {
-    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, Failure> {
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         match matches.get_one::<String>("format").map(String::as_str) {
             Some("json") => Ok(Self::Json),
             Some("pretty") | None => Ok(Self::Pretty),
-            Some(other) => Err(Failure::Usage(format!("-format={other}: there are only pretty and json"))),
+            Some(other) => Err(CommandError::Usage(format!("-format={other}: there are only pretty and json"))),
         }
     }
 }

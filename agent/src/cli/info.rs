@@ -2,7 +2,7 @@
 
 use super::client;
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::Deserialize;
 use serde_json::Value;
@@ -21,10 +21,12 @@ struct Agent {
     stats: Option<Stats>,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let agent: Agent =
-        world.client(matches)?.get("/v1/agent/self", &[]).map_err(Failure::doing("Error querying agent"))?;
+    let agent: Agent = environment
+        .client(matches)?
+        .get("/v1/agent/self", &[])
+        .map_err(CommandError::context("Error querying agent"))?;
     let stats = agent.stats.unwrap_or_default();
     Ok(match format {
         Format::Pretty => Output::text(show(&stats)),

@@ -1,7 +1,7 @@
 //! `join`: makes the agent join other members.
 
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_config::flags::switch;
 use std::fmt::Write;
@@ -18,19 +18,19 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let addresses: Vec<&String> = matches.get_many("addresses").into_iter().flatten().collect();
     if addresses.is_empty() {
-        return Err(Failure::Usage("At least one address to join must be specified.".to_owned()));
+        return Err(CommandError::Usage("At least one address to join must be specified.".to_owned()));
     }
     let wan = matches.get_one::<bool>("wan") == Some(&true);
     let query: &[(&str, String)] = if wan { &[("wan", "1".to_owned())] } else { &[] };
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let mut joined = 0;
     let mut output = Output::default();
     for address in &addresses {
         let path = format!("/v1/agent/join/{}", client::escape(address));
-        match client.expect(reqwest::Method::PUT, &path, query, Vec::new()) {
+        match client.send_ok(reqwest::Method::PUT, &path, query, Vec::new()) {
             Ok(_) => joined += 1,
             Err(error) => {
                 let _ = writeln!(output.stderr, "Error joining address '{address}': {error}");

@@ -1,8 +1,8 @@
 //! `keyring`: the keys of gossip, which can be changed while all agents run.
 
-use super::args::{is_on, text, word};
+use super::args::{flag_value, is_on, text};
 use super::client::{self, Client, ClientError};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wan::MISSING;
 use lictor_config::flags::switch;
@@ -39,7 +39,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     .after_help("To change the key: -install a new one (see keygen), -use it, then -remove the old one.")
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let lists = [("list", false), ("list-primary", true)].into_iter().filter(|(name, _)| is_on(matches, name));
     let lists: Vec<bool> = lists.map(|(_, primary)| primary).collect();
     let changes = [
@@ -47,33 +47,38 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         ("use", Method::PUT, "==> Changing primary gossip encryption key...\n"),
         ("remove", Method::DELETE, "==> Removing gossip encryption key...\n"),
     ];
-    let changes: Vec<_> =
-        changes.into_iter().filter_map(|(name, method, doing)| Some((word(matches, name)?, method, doing))).collect();
-    if let Some(factor) = word(matches, "relay-factor")
+    let changes: Vec<_> = changes
+        .into_iter()
+        .filter_map(|(name, method, heading)| Some((flag_value(matches, name)?, method, heading)))
+        .collect();
+    if let Some(factor) = flag_value(matches, "relay-factor")
         && !factor.parse().is_ok_and(|factor: u8| factor <= 5)
     {
         let text = "Error parsing relay factor: Relay factor must be in range: [0, 5]";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(CommandError::Usage(text.to_owned()));
     }
-    let (doing, asked) = match (&lists[..], &changes[..]) {
+    let (heading, result) = match (&lists[..], &changes[..]) {
         ([primary], []) => {
             let what = if *primary { "installed primary" } else { "installed" };
             let query = if is_on(matches, "local-only") { vec![("local-only", "true".to_owned())] } else { Vec::new() };
-            let rings = get_from_all::<Vec<Ring>>(&world.client(matches)?, PATH, &query);
-            let doing = format!("==> Gathering {what} encryption keys...\n");
-            (doing, rings.map(|(rings, warning)| (rings.iter().map(|ring| shown(ring, *primary)).collect(), warning)))
+            let rings = get_from_all::<Vec<Ring>>(&environment.client(matches)?, PATH, &query);
+            let heading = format!("==> Gathering {what} encryption keys...\n");
+            (
+                heading,
+                rings.map(|(rings, warning)| (rings.iter().map(|ring| format_ring(ring, *primary)).collect(), warning)),
+            )
         }
-        ([], [(key, method, doing)]) => {
+        ([], [(key, method, heading)]) => {
             let body = json!({ "Key": key }).to_string().into_bytes();
-            let changed = world.client(matches)?.expect(method.clone(), PATH, &[], body);
-            ((*doing).to_owned(), changed.map(|_nothing| (String::new(), String::new())))
+            let changed = environment.client(matches)?.send_ok(method.clone(), PATH, &[], body);
+            ((*heading).to_owned(), changed.map(|_nothing| (String::new(), String::new())))
         }
-        ([], []) => return Err(Failure::Usage("Give -list, -list-primary, -install, -use or -remove".to_owned())),
-        _ => return Err(Failure::Usage("Only a single action is allowed".to_owned())),
+        ([], []) => return Err(CommandError::Usage("Give -list, -list-primary, -install, -use or -remove".to_owned())),
+        _ => return Err(CommandError::Usage("Only a single action is allowed".to_owned())),
     };
-    Ok(match asked {
-        Ok((told, stderr)) => Output { stderr, ..Output::text(doing + &told) },
-        Err(error) => Output { stdout: doing.into_bytes(), ..Output::complaint(format_args!("error: {error}"), 1) },
+    Ok(match result {
+        Ok((listing, stderr)) => Output { stderr, ..Output::text(heading + &listing) },
+        Err(error) => Output { stdout: heading.into_bytes(), ..Output::stderr_line(format_args!("error: {error}"), 1) },
     })
 }
 
@@ -83,17 +88,17 @@ pub(super) fn get_from_all<T: DeserializeOwned>(
     path: &str,
     query: &[(&str, String)],
 ) -> Result<(T, String), ClientError> {
-    let answer = client.ask(Method::GET, path, query, Vec::new())?;
-    if answer.status != 200 {
-        return Err(answer.into());
+    let response = client.send_blocking(Method::GET, path, query, Vec::new())?;
+    if response.status != 200 {
+        return Err(response.into());
     }
-    let missing = answer.header(MISSING);
+    let missing = response.header(MISSING);
     let warning = missing
         .map(|names| format!("Warning: datacenters that did not respond are left out: {}\n", names.replace(',', ", ")));
-    Ok((client.parse(&answer.body)?, warning.unwrap_or_default()))
+    Ok((client.parse(&response.body)?, warning.unwrap_or_default()))
 }
 
-fn shown(ring: &Ring, primary: bool) -> String {
+fn format_ring(ring: &Ring, primary: bool) -> String {
     let pool = if ring.wan { "WAN".to_owned() } else { format!("{} (LAN)", ring.datacenter) };
     let keys = if primary { &ring.primary_keys } else { &ring.keys };
     let lines: String = keys.iter().map(|(key, count)| format!("  {key} [{count}/{}]\n", ring.num_nodes)).collect();

@@ -1,9 +1,9 @@
 //! `login` and `logout`: a client that is known elsewhere gets a token, and gives it back.
 
 use super::acl::{self, Token};
-use super::args::{required, text, texts, words};
+use super::args::{flag_values, required, text, texts};
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_runtime::storage::datadir;
@@ -20,24 +20,24 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let method = required(matches, "method")?;
     let sink = required(matches, "token-sink-file")?;
     let mut meta = Map::new();
-    for pair in words(matches, "meta") {
+    for pair in flag_values(matches, "meta") {
         let Some((key, value)) = pair.split_once('=') else {
-            return Err(Failure::Usage(format!("-meta={pair}: write key=value")));
+            return Err(CommandError::Usage(format!("-meta={pair}: write key=value")));
         };
         meta.insert(key.to_owned(), Value::from(value));
     }
     let path = required(matches, "bearer-token-file")?;
-    let proof =
-        std::fs::read_to_string(&path).map_err(|error| Failure::Usage(format!("open {path}: {}", cause(&error))))?;
+    let proof = std::fs::read_to_string(&path)
+        .map_err(|error| CommandError::Usage(format!("open {path}: {}", cause(&error))))?;
     let body = json!({ "AuthMethod": method, "BearerToken": proof.trim(), "Meta": meta });
-    let token: Token = acl::send(&world.client(matches)?, reqwest::Method::POST, "/v1/acl/login", &body)
-        .map_err(Failure::doing("Error logging in"))?;
+    let token: Token = acl::send(&environment.client(matches)?, reqwest::Method::POST, "/v1/acl/login", &body)
+        .map_err(CommandError::context("Error logging in"))?;
     datadir::replace_via(Path::new(&sink), Path::new(&format!("{sink}.new")), token.secret.as_bytes())
-        .map_err(|error| Failure::Refused(format!("Error writing the token to {sink}: {}", cause(&error))))?;
+        .map_err(|error| CommandError::Refused(format!("Error writing the token to {sink}: {}", cause(&error))))?;
     Ok(Output::default())
 }
 
@@ -45,10 +45,10 @@ pub(crate) fn logout_arguments(command: Command) -> Command {
     client::server_options(command)
 }
 
-pub(crate) fn logout(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    world
+pub(crate) fn logout(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    environment
         .client(matches)?
-        .expect(reqwest::Method::POST, "/v1/acl/logout", &[], Vec::new())
-        .map_err(Failure::doing("Error destroying token"))?;
+        .send_ok(reqwest::Method::POST, "/v1/acl/logout", &[], Vec::new())
+        .map_err(CommandError::context("Error destroying token"))?;
     Ok(Output::default())
 }

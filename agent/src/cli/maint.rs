@@ -3,7 +3,7 @@
 use super::client;
 use super::format::{self, Format};
 use super::table::printable;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use client::Client;
@@ -28,10 +28,10 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
     let text = |name: &str| matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty());
-    let usage = |problem: &str| Err(Failure::Usage(problem.to_owned()));
+    let usage = |problem: &str| Err(CommandError::Usage(problem.to_owned()));
     let enable = on("enable");
     let disable = on("disable");
     if enable && disable {
@@ -44,50 +44,55 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         return usage("Service requires either -enable or -disable");
     }
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     if !enable && !disable {
-        let Listing { found, is_filtered } = look(&client)?;
+        let Listing { found, is_filtered } = list_maintenance(&client)?;
         let stderr = if is_filtered { FILTERED.to_owned() } else { String::new() };
         return Ok(match format {
             Format::Pretty => Output { stderr, ..Output::text(show(&found)) },
             Format::Json => Output { stderr, ..format::json(&found) },
         });
     }
-    let current = || look(&client).map(|listing| standing(listing.found, text("service")));
+    let current = || list_maintenance(&client).map(|listing| already_enabled(listing.found, text("service")));
     let before = if enable { current()? } else { None };
     // Also sent if there is maintenance: it may be a drain, which this replaces.
-    let turned = turn(&client, enable, text("service"), text("reason"))?;
+    let output = set_maintenance(&client, enable, text("service"), text("reason"))?;
     Ok(match before {
         Some(before) if current()?.as_ref() == Some(&before) => Output::line(before),
-        _ => turned,
+        _ => output,
     })
 }
 
 /// A message if it is in maintenance already: the agent keeps the first reason, and a new one would be ignored.
-fn standing(found: Vec<Out>, service: Option<&str>) -> Option<String> {
-    found.into_iter().find_map(|out| match (out, service) {
-        (Out::Node { reason, .. }, None) => {
+fn already_enabled(found: Vec<Maintenance>, service: Option<&str>) -> Option<String> {
+    found.into_iter().find_map(|entry| match (entry, service) {
+        (Maintenance::Node { reason, .. }, None) => {
             Some(format!("Node maintenance is enabled already: {reason} (-disable it first to give another reason)"))
         }
-        (Out::Service { id, reason }, Some(service)) if id == service => Some(format!(
+        (Maintenance::Service { id, reason }, Some(service)) if id == service => Some(format!(
             "Service maintenance is enabled already for {id:?}: {reason} (-disable it first to give another reason)"
         )),
         _ => None,
     })
 }
 
-fn turn(client: &Client, enable: bool, service: Option<&str>, reason: Option<&str>) -> Result<Output, Failure> {
+fn set_maintenance(
+    client: &Client,
+    enable: bool,
+    service: Option<&str>,
+    reason: Option<&str>,
+) -> Result<Output, CommandError> {
     let mut query = vec![("enable", enable.to_string())];
     query.extend(reason.map(|reason| ("reason", reason.to_owned())));
     let (path, what) = match service {
         None => ("/v1/agent/maintenance".to_owned(), "node"),
         Some(id) => (format!("/v1/agent/service/maintenance/{}", client::escape(id)), "service"),
     };
-    let doing = format!("Error {} {what} maintenance", if enable { "enabling" } else { "disabling" });
-    if let Err(error) = client.expect(reqwest::Method::PUT, &path, &query, Vec::new()) {
+    let context = format!("Error {} {what} maintenance", if enable { "enabling" } else { "disabling" });
+    if let Err(error) = client.send_ok(reqwest::Method::PUT, &path, &query, Vec::new()) {
         return Err(match service {
-            Some(id) if error.is_not_found() => Failure::doing(doing)(error).hint(nearest_service(client, id)),
-            _ => Failure::doing(doing)(error),
+            Some(id) if error.is_not_found() => CommandError::context(context)(error).hint(nearest_service(client, id)),
+            _ => CommandError::context(context)(error),
         });
     }
     let word = if enable { "enabled" } else { "disabled" };
@@ -119,7 +124,7 @@ struct Check {
 /// What is in maintenance.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all_fields = "PascalCase")]
-enum Out {
+enum Maintenance {
     Node {
         name: String,
         reason: String,
@@ -132,39 +137,39 @@ enum Out {
 }
 
 struct Listing {
-    found: Vec<Out>,
+    found: Vec<Maintenance>,
     /// The token may not read some of the agent's checks.
     is_filtered: bool,
 }
 
-fn look(client: &Client) -> Result<Listing, Failure> {
-    let read = |answer: Response| {
-        if answer.status != 200 {
-            return Err(answer.into());
+fn list_maintenance(client: &Client) -> Result<Listing, CommandError> {
+    let read = |response: Response| {
+        if response.status != 200 {
+            return Err(response.into());
         }
-        let checks: BTreeMap<String, Check> = client.parse(&answer.body)?;
-        Ok(Listing { found: out(checks.into_values()), is_filtered: answer.is_filtered() })
+        let checks: BTreeMap<String, Check> = client.parse(&response.body)?;
+        Ok(Listing { found: from_checks(checks.into_values()), is_filtered: response.is_filtered() })
     };
-    let answer = client.ask(reqwest::Method::GET, "/v1/agent/checks", &[], Vec::new());
-    answer.and_then(read).map_err(Failure::doing("Error querying Consul agent"))
+    let response = client.send_blocking(reqwest::Method::GET, "/v1/agent/checks", &[], Vec::new());
+    response.and_then(read).map_err(CommandError::context("Error querying Consul agent"))
 }
 
 /// The node first, then services by id.
-fn out(checks: impl Iterator<Item = Check>) -> Vec<Out> {
+fn from_checks(checks: impl Iterator<Item = Check>) -> Vec<Maintenance> {
     let one = |check: Check| match &*check.id {
-        NODE_MAINTENANCE => Some(Out::Node { name: check.node, reason: check.notes }),
-        _ if check.id.is_maintenance() => Some(Out::Service { id: check.service, reason: check.notes }),
+        NODE_MAINTENANCE => Some(Maintenance::Node { name: check.node, reason: check.notes }),
+        _ if check.id.is_maintenance() => Some(Maintenance::Service { id: check.service, reason: check.notes }),
         _ => None,
     };
     checks.filter_map(one).collect()
 }
 
-fn show(found: &[Out]) -> String {
+fn show(found: &[Maintenance]) -> String {
     let mut text = String::new();
-    for out in found {
-        let (head, label, name, reason) = match out {
-            Out::Node { name, reason } => ("Node", "Name:  ", name, reason),
-            Out::Service { id, reason } => ("Service", "ID:    ", id, reason),
+    for entry in found {
+        let (head, label, name, reason) = match entry {
+            Maintenance::Node { name, reason } => ("Node", "Name:  ", name, reason),
+            Maintenance::Service { id, reason } => ("Service", "ID:    ", id, reason),
         };
         let name = printable(name);
         let reason = printable(reason);
@@ -185,12 +190,12 @@ mod tests {
             {"CheckID": "service:web-1", "Notes": "", "ServiceID": "web-1"},
         ]))
         .expect("checks");
-        let found = out(checks.into_iter());
+        let found = from_checks(checks.into_iter());
         let expected = "Node:\n  Name:   n1\n  Reason: disk swap\n\nService:\n  ID:     web-1\n  Reason: upgrade\n\n";
         assert_eq!(show(&found), expected);
         assert_eq!(show(&[]), "");
-        let known = standing(found, Some("web-1")).expect("out already");
+        let known = already_enabled(found, Some("web-1")).expect("out already");
         assert!(known.starts_with("Service maintenance is enabled already for \"web-1\": upgrade ("), "{known}");
-        assert_eq!(standing(Vec::new(), None), None);
+        assert_eq!(already_enabled(Vec::new(), None), None);
     }
 }

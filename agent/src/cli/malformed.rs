@@ -2,7 +2,7 @@
 
 pub(crate) use super::kv::import::data as import;
 pub(crate) use super::sync::malformed::objects as kubernetes;
-use super::verb::{Output, World};
+use super::verb::{Environment, Output};
 use super::{VERBS, argv, dispatch, explain, parse, root, spelled_out};
 use lictor_base::malformed::Verdict;
 use lictor_base::sync::lock;
@@ -53,7 +53,7 @@ pub(crate) fn answer(bytes: &[u8]) -> Verdict {
     let agent = AGENT.get_or_init(Agent::start);
     let _one_at_a_time = lock(&agent.turn);
     *lock(agent.body) = bytes.to_vec();
-    let world = World { env: |_| None, bold: false, consul: false };
+    let environment = Environment { env: |_| None, bold: false, consul: false };
     let root = root(|name| LINES.iter().any(|line| line.split(' ').any(|word| word == name)));
     let mut verdict = Err(String::new());
     for line in LINES {
@@ -61,7 +61,7 @@ pub(crate) fn answer(bytes: &[u8]) -> Verdict {
         let (verb, rest) = line.split_at(line.find(" -").or_else(|| line.find(" k")).unwrap_or(line.len()));
         let words = verb.split(' ').chain([address.as_str()]).chain(rest.split_whitespace()).map(str::to_owned);
         let matches = parse(&root, &argv::normalise(&root, words)).expect("a sound line");
-        match dispatch(VERBS, &matches, &world) {
+        match dispatch(VERBS, &matches, &environment) {
             Ok(output) => {
                 assert!(output.code <= 2, "{line}: code {}", output.code);
                 verdict = Ok(());

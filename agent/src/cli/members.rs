@@ -3,7 +3,7 @@
 use super::client;
 use super::format::{self, Format};
 use super::table::{self, Tone};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
@@ -31,10 +31,10 @@ struct Member {
     protocol_cur: u8,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let pattern = matches.get_one::<String>("status").map_or(".*", String::as_str);
     let status = regex_lite::Regex::new(&format!("^(?:{pattern})$"))
-        .map_err(|error| Failure::Usage(format!("Failed to compile status regexp: {error}")))?;
+        .map_err(|error| CommandError::Usage(format!("Failed to compile status regexp: {error}")))?;
     let mut query = vec![("segment", "_all".to_owned())];
     if let Some(segment) = matches.get_one::<String>("segment") {
         query[0].1.clone_from(segment);
@@ -44,25 +44,25 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     query.extend(matches.get_one::<String>("filter").map(|filter| ("filter", filter.clone())));
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let found: Option<Vec<Member>> =
-        client.get("/v1/agent/members", &query).map_err(Failure::doing("Error retrieving members"))?;
+        client.get("/v1/agent/members", &query).map_err(CommandError::context("Error retrieving members"))?;
     let found = sorted(found.unwrap_or_default(), &status);
-    let code = if found.is_empty() { NOBODY } else { 0 };
+    let code = if found.is_empty() { NO_MATCH_CODE } else { 0 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&found) });
     }
     let detailed = matches.get_one::<bool>("detailed") == Some(&true);
-    let text = if found.is_empty() { String::new() } else { show(&found, detailed, world.bold) };
+    let text = if found.is_empty() { String::new() } else { show(&found, detailed, environment.bold) };
     Ok(Output { code, ..Output::table(text) })
 }
 
 /// The exit code when no member matches, for scripts.
-const NOBODY: u8 = 2;
+const NO_MATCH_CODE: u8 = 2;
 
 /// Servers first, then by name.
 fn sorted(mut members: Vec<Member>, status: &regex_lite::Regex) -> Vec<Member> {
-    members.retain(|member| status.is_match(word(member.status)));
+    members.retain(|member| status.is_match(status_name(member.status)));
     let is_server = |member: &Member| member.tags.iter().flatten().any(|(tag, role)| tag == "role" && role == "consul");
     members.sort_by(|a, b| is_server(b).cmp(&is_server(a)).then_with(|| a.name.cmp(&b.name)));
     members
@@ -78,14 +78,14 @@ fn show(members: &[Member], detailed: bool, bold: bool) -> String {
     };
     table::render_toned(heads, &rows, bold, |row| match row[2].as_str() {
         "failed" => Tone::Bad,
-        "leaving" => Tone::Doubtful,
+        "leaving" => Tone::Warning,
         "left" | "none" => Tone::Faint,
         _ => Tone::Plain,
     })
 }
 
 /// The status, by Serf's numbers.
-const fn word(status: u8) -> &'static str {
+const fn status_name(status: u8) -> &'static str {
     match status {
         1 => "alive",
         2 => "leaving",
@@ -117,14 +117,14 @@ fn row(member: &Member) -> Vec<String> {
     let build = tag("build").split(':').next().unwrap_or_default().to_owned();
     let protocol = or(tag("vsn"), &member.protocol_cur.to_string());
     let partition = or(tag("ap"), "default");
-    let status = word(member.status).to_owned();
+    let status = status_name(member.status).to_owned();
     let name = member.name.clone();
     vec![name, address(member), status, kind.to_owned(), or(build, "unknown"), protocol, tag("dc"), partition, segment]
 }
 
 fn tags(member: &Member) -> Vec<String> {
     let tags = member.tags.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-    vec![member.name.clone(), address(member), word(member.status).to_owned(), tags]
+    vec![member.name.clone(), address(member), status_name(member.status).to_owned(), tags]
 }
 
 #[cfg(test)]

@@ -69,9 +69,9 @@ use lictor_runtime::os::init;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
-use verb::{Failure, Output, World};
+use verb::{CommandError, Environment, Output};
 
-type Run = fn(&ArgMatches, &World) -> Result<Output, Failure>;
+type Run = fn(&ArgMatches, &Environment) -> Result<Output, CommandError>;
 
 /// A command or a group of commands: its name and description.
 enum Verb {
@@ -432,7 +432,7 @@ pub fn main() -> ExitCode {
     let words: Result<Vec<String>, _> = std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
     let words = match words {
         Ok(words) => spelled_out(words),
-        Err(word) => return Output::complaint(format!("the argument {word:?} is not UTF-8"), 1).print(),
+        Err(word) => return Output::stderr_line(format!("the argument {word:?} is not UTF-8"), 1).print(),
     };
     let root = root(|name| words.iter().any(|word| word == name));
     let argv = argv::normalise(&root, words);
@@ -449,19 +449,19 @@ pub fn main() -> ExitCode {
     }
     let bold = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let consul = std::env::args_os().next().is_some_and(|name| Path::new(&name).file_name() == Some("consul".as_ref()));
-    let world = World { env: |name| std::env::var(name).ok(), bold, consul };
+    let world = Environment { env: |name| std::env::var(name).ok(), bold, consul };
     let result = dispatch(VERBS, &matches, &world);
     lictor_runtime::telemetry::queue::flush();
     result.unwrap_or_else(|failure| failed(&failure)).print()
 }
 
 /// What a failure prints. On a terminal, a refusal comes with the rule that would have helped; scripts see Consul's words.
-fn failed(failure: &Failure) -> Output {
+fn failed(failure: &CommandError) -> Output {
     let text = match failure.missing_rule().filter(|_| std::io::stderr().is_terminal()) {
         Some(rule) => format!("{failure}\nA policy with this rule would allow it: {rule}"),
         None => failure.to_string(),
     };
-    Output::complaint(text, 1)
+    Output::stderr_line(text, 1)
 }
 
 /// Rewrites `help kv get` to `kv get -h`, and `-v` to `version`.
@@ -484,8 +484,8 @@ fn parse(root: &Command, argv: &[String]) -> Result<ArgMatches, clap::Error> {
     root.clone().try_get_matches_from(std::iter::once(&name).chain(argv))
 }
 
-fn dispatch(verbs: &[Verb], matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let Some((name, inner)) = matches.subcommand() else { return Err(Failure::Usage("no command".to_owned())) };
+fn dispatch(verbs: &[Verb], matches: &ArgMatches, world: &Environment) -> Result<Output, CommandError> {
+    let Some((name, inner)) = matches.subcommand() else { return Err(CommandError::Usage("no command".to_owned())) };
     for verb in verbs {
         match verb {
             Verb::Group(group, _, verbs) if *group == name => return dispatch(verbs, inner, world),
@@ -493,7 +493,7 @@ fn dispatch(verbs: &[Verb], matches: &ArgMatches, world: &World) -> Result<Outpu
             _ => {}
         }
     }
-    Err(Failure::Usage(format!("no command {name:?}")))
+    Err(CommandError::Usage(format!("no command {name:?}")))
 }
 
 #[cfg(test)]

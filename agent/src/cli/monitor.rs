@@ -2,9 +2,9 @@
 
 use super::client;
 use super::terminal;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
-use client::End;
+use client::StreamEnd;
 use lictor_config::flags::switch;
 use std::io::Write;
 
@@ -21,18 +21,18 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let mut query = Vec::new();
     query.extend(matches.get_one::<String>("log-level").map(|level| ("loglevel", level.clone())));
     if matches.get_one::<bool>("log-json") == Some(&true) {
         query.push(("logjson", String::new()));
     }
     let mut stdout = terminal::stdout();
-    let show = |piece: &[u8]| stdout.write_all(piece).and_then(|()| stdout.flush());
-    let followed = world.client(matches)?.follow("/v1/agent/monitor", &query, show);
-    match followed.map_err(Failure::doing("Error starting monitor"))? {
-        End::Interrupted | End::NobodyReads => Ok(Output::default()),
-        End::Remote => Ok(Output::complaint(
+    let show = |chunk: &[u8]| stdout.write_all(chunk).and_then(|()| stdout.flush());
+    let streamed = environment.client(matches)?.stream("/v1/agent/monitor", &query, show);
+    match streamed.map_err(CommandError::context("Error starting monitor"))? {
+        StreamEnd::Interrupted | StreamEnd::OutputClosed => Ok(Output::default()),
+        StreamEnd::Remote => Ok(Output::stderr_line(
             "Remote side ended the monitor! This usually means that the\nremote side has exited or crashed.",
             1,
         )),

@@ -2,7 +2,7 @@
 
 use super::client;
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use reqwest::Method;
 use serde_json::Value;
@@ -14,15 +14,15 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::options(command).arg(format::flag()).arg(clap::Arg::new("ignored").num_args(0..).hide(true))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     if Format::read(matches)? == Format::Pretty {
-        client.expect(Method::PUT, PATH, &[], Vec::new()).map_err(Failure::doing("Error reloading"))?;
+        client.send_ok(Method::PUT, PATH, &[], Vec::new()).map_err(CommandError::context("Error reloading"))?;
         return Ok(Output::line("Configuration reload triggered"));
     }
-    let answer = client.ask(Method::PUT, PATH, &[("report", String::new())], Vec::new())?;
-    let Ok(report) = serde_json::from_slice::<Value>(&answer.body) else {
-        return Err(Failure::Refused(String::from_utf8_lossy(&answer.body).into_owned()));
+    let response = client.send_blocking(Method::PUT, PATH, &[("report", String::new())], Vec::new())?;
+    let Ok(report) = serde_json::from_slice::<Value>(&response.body) else {
+        return Err(CommandError::Refused(String::from_utf8_lossy(&response.body).into_owned()));
     };
-    Ok(Output { code: u8::from(answer.status != 200), ..format::json(&report) })
+    Ok(Output { code: u8::from(response.status != 200), ..format::json(&report) })
 }

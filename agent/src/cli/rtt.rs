@@ -1,7 +1,7 @@
 //! `rtt`: the estimated round-trip time between two nodes.
 
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::Client;
 use lictor_catalog::Coordinate;
@@ -23,21 +23,21 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Placed {
+struct NodeCoordinate {
     node: String,
-    coord: Numbers,
+    coord: WireCoordinate,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Datacenter {
     datacenter: String,
-    coordinates: Vec<Placed>,
+    coordinates: Vec<NodeCoordinate>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Numbers {
+struct WireCoordinate {
     vec: [f64; DIMENSIONS],
     error: f64,
     adjustment: f64,
@@ -57,48 +57,51 @@ struct Config {
     datacenter: String,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let wan = matches.get_one::<bool>("wan") == Some(&true);
     let nodes: Vec<&String> = matches.get_many("nodes").into_iter().flatten().collect();
     let (from, to) = match nodes[..] {
         [from] => (from, None),
         [from, to] => (from, Some(to)),
-        _ => return Err(Failure::Usage("One or two node names must be specified".to_owned())),
+        _ => return Err(CommandError::Usage("One or two node names must be specified".to_owned())),
     };
     if wan && nodes.iter().any(|node| !node.contains('.')) {
-        return Err(Failure::Usage("Node names must be specified as <node name>.<datacenter> with -wan".to_owned()));
+        return Err(CommandError::Usage(
+            "Node names must be specified as <node name>.<datacenter> with -wan".to_owned(),
+        ));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let to = to.cloned().map_or_else(|| own_name(&client, wan), Ok)?;
     let placed = if wan { servers(&client) } else { client.get("/v1/coordinate/nodes", &[]) };
-    let placed = placed.map_err(Failure::doing("Error getting coordinates"))?;
-    let ms = place(&placed, from)?.distance(&place(&placed, &to)?) * 1000.0;
+    let placed = placed.map_err(CommandError::context("Error getting coordinates"))?;
+    let ms = coordinate_of(&placed, from)?.distance(&coordinate_of(&placed, &to)?) * 1000.0;
     let pool = if wan { "WAN" } else { "LAN" };
     Ok(Output::line(format_args!("Estimated {from} <-> {to} rtt: {ms:.3} ms (using {pool} coordinates)")))
 }
 
 /// The servers of all datacenters, as `node.datacenter`.
-fn servers(client: &Client) -> Result<Vec<Placed>, client::ClientError> {
+fn servers(client: &Client) -> Result<Vec<NodeCoordinate>, client::ClientError> {
     let datacenters: Vec<Datacenter> = client.get("/v1/coordinate/datacenters", &[])?;
     let named = |Datacenter { datacenter, coordinates }| {
-        Vec::into_iter(coordinates).map(move |one: Placed| Placed { node: format!("{}.{datacenter}", one.node), ..one })
+        Vec::into_iter(coordinates)
+            .map(move |one: NodeCoordinate| NodeCoordinate { node: format!("{}.{datacenter}", one.node), ..one })
     };
     Ok(datacenters.into_iter().flat_map(named).collect())
 }
 
-fn own_name(client: &Client, wan: bool) -> Result<String, Failure> {
-    let doing = Failure::doing("Unable to look up agent info");
-    let Agent { config: Config { node_name, datacenter } } = client.get("/v1/agent/self", &[]).map_err(doing)?;
+fn own_name(client: &Client, wan: bool) -> Result<String, CommandError> {
+    let context = CommandError::context("Unable to look up agent info");
+    let Agent { config: Config { node_name, datacenter } } = client.get("/v1/agent/self", &[]).map_err(context)?;
     Ok(if wan { format!("{node_name}.{datacenter}") } else { node_name })
 }
 
 /// The coordinate of a node. Names are compared without regard to case, as in the agent.
-fn place(placed: &[Placed], node: &str) -> Result<Coordinate, Failure> {
+fn coordinate_of(placed: &[NodeCoordinate], node: &str) -> Result<Coordinate, CommandError> {
     let found = placed.iter().find(|placed| placed.node.eq_ignore_ascii_case(node));
     let numbers = found.map(|placed| {
-        let Numbers { vec, error, adjustment, height } = placed.coord;
+        let WireCoordinate { vec, error, adjustment, height } = placed.coord;
         (vec, height, error, adjustment)
     });
-    let place = numbers.and_then(|numbers| Coordinate::try_from(numbers).ok());
-    place.ok_or_else(|| Failure::Refused(format!("Could not find a coordinate for node {node:?}")))
+    let coordinate = numbers.and_then(|numbers| Coordinate::try_from(numbers).ok());
+    coordinate.ok_or_else(|| CommandError::Refused(format!("Could not find a coordinate for node {node:?}")))
 }

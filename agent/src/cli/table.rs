@@ -8,7 +8,7 @@ use comfy_table::presets::NOTHING;
 pub(crate) enum Tone {
     Plain,
     Bad,
-    Doubtful,
+    Warning,
     Faint,
 }
 
@@ -18,7 +18,7 @@ impl Tone {
         let code = match self {
             Self::Plain => return line.to_owned(),
             Self::Bad => 31,
-            Self::Doubtful => 33,
+            Self::Warning => 33,
             Self::Faint => 2,
         };
         format!("\u{1b}[{code}m{line}\u{1b}[0m")
@@ -50,9 +50,9 @@ pub(crate) fn render_toned(heads: &[&str], rows: &[Vec<String>], bold: bool, ton
     }
     let mut out = String::new();
     let above = usize::from(!heads.is_empty());
-    for (place, line) in table.lines().enumerate() {
+    for (position, line) in table.lines().enumerate() {
         let line = line.trim_end();
-        let shown = match place.checked_sub(above) {
+        let shown = match position.checked_sub(above) {
             _ if !bold => line.to_owned(),
             None => format!("\u{1b}[1m{line}\u{1b}[0m"),
             Some(row) => rows.get(row).map_or(Tone::Plain, |row| tone(row)).paint(line),

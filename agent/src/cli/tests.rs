@@ -4,9 +4,11 @@ use super::*;
 fn check(line: &str, code: u8, stdout: &str, stderr: &str) {
     let root = root(|_| true);
     let argv = argv::normalise(&root, spelled_out(line.split_whitespace().map(str::to_owned).collect()));
-    let world = World { env: |_| None, bold: false, consul: false };
+    let environment = Environment { env: |_| None, bold: false, consul: false };
     let output = match parse(&root, &argv) {
-        Ok(matches) => dispatch(VERBS, &matches, &world).unwrap_or_else(|failure| Output::complaint(failure, 1)),
+        Ok(matches) => {
+            dispatch(VERBS, &matches, &environment).unwrap_or_else(|failure| Output::stderr_line(failure, 1))
+        }
         Err(error) => explain(&root, &argv, &error),
     };
     let out = String::from_utf8_lossy(&output.stdout);

@@ -1,7 +1,7 @@
 //! `tls`: an authority for the agents of a cluster, and the certificates that it signs, as files in the current folder.
 
-use super::args::{is_on, text, texts, word, words};
-use super::verb::{Failure, Output, World};
+use super::args::{flag_value, flag_values, is_on, text, texts};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::os;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
@@ -43,27 +43,27 @@ pub(crate) fn ca_arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn ca(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
-    let domain = word(matches, "domain").unwrap_or_default();
-    let more = words(matches, "additional-name-constraint");
-    let trust_domain = match word(matches, "cluster-id") {
-        Some(id) => Some(id.parse().map_err(|_bad| Failure::Usage(format!("-cluster-id={id} is not a UUID")))?),
+pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
+    let domain = flag_value(matches, "domain").unwrap_or_default();
+    let more = flag_values(matches, "additional-name-constraint");
+    let trust_domain = match flag_value(matches, "cluster-id") {
+        Some(id) => Some(id.parse().map_err(|_bad| CommandError::Usage(format!("-cluster-id={id} is not a UUID")))?),
         None => None,
     };
     let limited = is_on(matches, "name-constraint");
     if !limited && !more.is_empty() {
-        return Err(Failure::Usage("-additional-name-constraint requires -name-constraint".to_owned()));
+        return Err(CommandError::Usage("-additional-name-constraint requires -name-constraint".to_owned()));
     }
     let new = NewAuthority {
-        name: word(matches, "common-name").unwrap_or_default(),
+        name: flag_value(matches, "common-name").unwrap_or_default(),
         days: valid_days(matches)?,
         domains: if limited { [vec![domain.clone(), "localhost".to_owned()], more].concat() } else { Vec::new() },
         trust_domain,
     };
     let [certificate, key] = authority_files(&domain);
     free([&certificate, &key])?;
-    let made = agents::found(&new, now()).map_err(refused)?;
-    save(&made, &certificate, &key)
+    let created = agents::found(&new, now()).map_err(refused)?;
+    save(&created, &certificate, &key)
 }
 
 pub(crate) fn cert_arguments(command: Command) -> Command {
@@ -86,62 +86,62 @@ pub(crate) fn cert_arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let kinds: Vec<&str> = ["server", "client", "cli"].into_iter().filter(|kind| is_on(matches, kind)).collect();
     let [kind] = kinds[..] else {
-        return Err(Failure::Usage("Please provide either -server, -client, or -cli".to_owned()));
+        return Err(CommandError::Usage("Please provide either -server, -client, or -cli".to_owned()));
     };
-    let domain = word(matches, "domain").unwrap_or_default();
-    let datacenter = word(matches, "dc").unwrap_or_default();
-    let node = word(matches, "node");
+    let domain = flag_value(matches, "domain").unwrap_or_default();
+    let datacenter = flag_value(matches, "dc").unwrap_or_default();
+    let node = flag_value(matches, "node");
     if node.is_some() && kind != "server" {
-        return Err(Failure::Usage("-node requires -server".to_owned()));
+        return Err(CommandError::Usage("-node requires -server".to_owned()));
     }
     let name = format!("{kind}.{datacenter}.{domain}");
     let mut names = vec![name.clone()];
     names.extend(node.map(|node| format!("{node}.{name}")));
     names.push("localhost".to_owned());
-    names.extend(words(matches, "additional-dnsname"));
+    names.extend(flag_values(matches, "additional-dnsname"));
     // The command line only opens connections.
     let mut addresses = if kind == "cli" { Vec::new() } else { vec![IpAddr::from([127, 0, 0, 1])] };
-    for written in words(matches, "additional-ipaddress") {
+    for written in flag_values(matches, "additional-ipaddress") {
         let address = written
             .parse()
-            .map_err(|_bad| Failure::Usage(format!("-additional-ipaddress={written} is not an IP address")))?;
+            .map_err(|_bad| CommandError::Usage(format!("-additional-ipaddress={written} is not an IP address")))?;
         addresses.push(address);
     }
     let new = NewCertificate { names, addresses, days: valid_days(matches)?, for_agents: kind != "cli" };
     let [authority, key] = authority_files(&domain);
-    let authority = word(matches, "ca").unwrap_or(authority);
-    let key = word(matches, "key").unwrap_or(key);
+    let authority = flag_value(matches, "ca").unwrap_or(authority);
+    let key = flag_value(matches, "key").unwrap_or(key);
     let read = |what: &str, path: &str| {
         let failed =
-            |error: io::Error| Failure::Refused(format!("Error reading {what}: open {path}: {}", cause(&error)));
+            |error: io::Error| CommandError::Refused(format!("Error reading {what}: open {path}: {}", cause(&error)));
         std::fs::read_to_string(path).map_err(failed)
     };
     let signer = Pair { certificate: read("CA", &authority)?, key: read("CA key", &key)? };
     // `certify` does not say what is wrong with a key.
-    PrivateKey::from_pem(&signer.key).map_err(|error| Failure::Refused(format!("{key}: {error}")))?;
-    let made = agents::certify(&new, &signer, now()).map_err(refused)?;
+    PrivateKey::from_pem(&signer.key).map_err(|error| CommandError::Refused(format!("{key}: {error}")))?;
+    let created = agents::certify(&new, &signer, now()).map_err(refused)?;
     let files = (0..).map(|number| {
         let stem = format!("{datacenter}-{kind}-{domain}-{number}");
         [format!("{stem}.pem"), format!("{stem}-key.pem")]
     });
     let free = files.into_iter().find(|files| files.iter().all(|file| !Path::new(file).exists()));
     let [certificate, own_key] = free.unwrap_or_default();
-    let saved = save(&made, &certificate, &own_key)?;
+    let saved = save(&created, &certificate, &own_key)?;
     let warning = if kind == "server" { SERVER_WARNING } else { "" };
     let mut stdout = format!("{warning}==> Using {authority} and {key}\n").into_bytes();
     stdout.extend(saved.stdout);
     Ok(Output { stdout, ..saved })
 }
 
-pub(super) fn valid_days(matches: &ArgMatches) -> Result<u32, Failure> {
+pub(super) fn valid_days(matches: &ArgMatches) -> Result<u32, CommandError> {
     /// Maximum life of a certificate in days: a hundred years.
     const DAYS_MAX: u32 = 36_525;
     match matches.get_one::<u32>("days").copied().unwrap_or_default() {
         days @ 1..=DAYS_MAX => Ok(days),
-        days => Err(Failure::Usage(format!("-days={days} must be from 1 to {DAYS_MAX}"))),
+        days => Err(CommandError::Usage(format!("-days={days} must be from 1 to {DAYS_MAX}"))),
     }
 }
 
@@ -153,28 +153,28 @@ pub(super) fn now() -> u64 {
     clock::unix_ms() / 1000
 }
 
-pub(super) fn refused(error: NotSigned) -> Failure {
-    Failure::Refused(error.to_string())
+pub(super) fn refused(error: NotSigned) -> CommandError {
+    CommandError::Refused(error.to_string())
 }
 
-fn free(files: [&str; 2]) -> Result<(), Failure> {
+fn free(files: [&str; 2]) -> Result<(), CommandError> {
     match files.iter().find(|file| Path::new(file).exists()) {
-        Some(file) => Err(Failure::Refused(format!("{file} already exists."))),
+        Some(file) => Err(CommandError::Refused(format!("{file} already exists."))),
         None => Ok(()),
     }
 }
 
 /// Writes a new file. One that is there stays as it is.
-pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), Failure> {
-    let made = os::fs::options_with_mode(mode).write(true).create_new(true).open(path);
-    let written = made.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| Failure::Refused(format!("cannot write {}: {}", path.display(), cause(&error))))
+pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), CommandError> {
+    let created = os::fs::options_with_mode(mode).write(true).create_new(true).open(path);
+    let written = created.and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| CommandError::Refused(format!("cannot write {}: {}", path.display(), cause(&error))))
 }
 
 /// Writes both files, or none.
-fn save(made: &Pair, certificate: &str, key: &str) -> Result<Output, Failure> {
-    create(key.as_ref(), 0o600, &made.key)?;
-    create(certificate.as_ref(), 0o644, &made.certificate).inspect_err(|_| {
+fn save(created: &Pair, certificate: &str, key: &str) -> Result<Output, CommandError> {
+    create(key.as_ref(), 0o600, &created.key)?;
+    create(certificate.as_ref(), 0o644, &created.certificate).inspect_err(|_| {
         let _ = std::fs::remove_file(key);
     })?;
     Ok(Output::text(format!("==> Saved {certificate}\n==> Saved {key}\n")))

@@ -3,7 +3,7 @@
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table::{self, Tone};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use lictor_api::dispatch::troubles::{COMPLETED, PATH};
@@ -20,12 +20,12 @@ pub(crate) fn arguments(command: Command) -> Command {
 /// The agent's list of troubles. An agent of an earlier release does not report that its list is incomplete, so an
 /// entry for that is added.
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
-    let answer = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
-    if answer.status != 200 {
-        return Err(answer.into());
+    let response = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
+    if response.status != 200 {
+        return Err(response.into());
     }
-    let mut troubles: Vec<WireTrouble> = client.parse(&answer.body)?;
-    if answer.header(COMPLETED).is_none() {
+    let mut troubles: Vec<WireTrouble> = client.parse(&response.body)?;
+    if response.header(COMPLETED).is_none() {
         let output =
             "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";
         let remedy = "Upgrade and restart the agent.";
@@ -56,10 +56,10 @@ fn remedies(troubles: &[WireTrouble]) -> String {
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let format = Format::read(matches)?;
-    let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error querying the agent"))?;
+    let troubles = client.block_on(read(&client)).map_err(CommandError::context("Error querying the agent"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&troubles) });
@@ -69,13 +69,16 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     let rows: Vec<Vec<String>> = troubles.iter().map(row).collect();
     let heads = ["Status", "Since", "Name", "Extent", "Check", "Output"];
-    Ok(Output { code, ..Output::table(table::render_toned(&heads, &rows, world.bold, tone) + &remedies(&troubles)) })
+    Ok(Output {
+        code,
+        ..Output::table(table::render_toned(&heads, &rows, environment.bold, tone) + &remedies(&troubles))
+    })
 }
 
 fn tone(row: &[String]) -> Tone {
     match row.first().map(String::as_str) {
         Some("critical") => Tone::Bad,
-        _ => Tone::Doubtful,
+        _ => Tone::Warning,
     }
 }
 
@@ -124,18 +127,19 @@ impl Change {
     }
 }
 
-pub(crate) fn changes(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn changes(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let format = Format::read(matches)?;
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
     let since = text("since").unwrap_or_else(|| "1h".to_owned());
     let since = (since != "0").then_some(("since", since));
     let others = ["kind", "about"].into_iter().filter_map(|name| Some((name, text(name)?)));
     let query: Vec<(&str, String)> = since.into_iter().chain(others).collect();
-    let changes: Vec<Change> = client.get("/v1/changes", &query).map_err(Failure::doing("Error querying the agent"))?;
+    let changes: Vec<Change> =
+        client.get("/v1/changes", &query).map_err(CommandError::context("Error querying the agent"))?;
     if format == Format::Json {
         return Ok(format::json(&changes));
     }
     let rows: Vec<Vec<String>> = changes.into_iter().map(Change::row).collect();
-    Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, environment.bold)))
 }

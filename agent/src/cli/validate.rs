@@ -1,7 +1,7 @@
 //! `validate`: reads the configuration as the agent would, but starts nothing.
 
 use super::os::{self, host};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use super::{agent, argv, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_base::cause::cause;
@@ -28,18 +28,18 @@ pub(crate) fn arguments(command: Command) -> Command {
     ])
 }
 
-pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let quiet = matches.get_one::<bool>("quiet") == Some(&true);
     if let Some(&pid) = matches.get_one("pid") {
         return check_agent(pid).map(|()| valid(quiet));
     }
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
     if paths.is_empty() {
-        return Err(Failure::Usage("Must specify at least one config file or directory".to_owned()));
+        return Err(CommandError::Usage("Must specify at least one config file or directory".to_owned()));
     }
     let format = match matches.get_one::<String>("config-format").map(|name| (name, Format::named(name))) {
         Some((name, None)) => {
-            return Err(Failure::Usage(format!("-config-format={name}: there are only hcl and json")));
+            return Err(CommandError::Usage(format!("-config-format={name}: there are only hcl and json")));
         }
         Some((_, format)) => format,
         None => None,
@@ -49,16 +49,16 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
 }
 
 /// Here the machine counts too: a missing file or address is an error.
-fn check_agent(pid: u32) -> Result<(), Failure> {
+fn check_agent(pid: u32) -> Result<(), CommandError> {
     let (_, resolved) = agent::load(arguments_of(pid)?).map_err(invalid)?;
     watches::read(&resolved).map_err(invalid)?;
     preflight::check(&resolved).map_err(invalid)
 }
 
 /// The arguments of a running agent. This process changes to the agent's directory, to which their paths are relative.
-fn arguments_of(pid: u32) -> Result<AgentArgs, Failure> {
+fn arguments_of(pid: u32) -> Result<AgentArgs, CommandError> {
     let unreadable =
-        |error| Failure::Refused(format!("-pid={pid}: cannot read the process in /proc: {}", cause(&error)));
+        |error| CommandError::Refused(format!("-pid={pid}: cannot read the process in /proc: {}", cause(&error)));
     let command_line = os::process::command_line(pid).map_err(unreadable)?;
     // This may be forbidden, which matters only if the agent's paths are relative.
     let _ = os::process::enter_directory_of(pid);
@@ -66,11 +66,12 @@ fn arguments_of(pid: u32) -> Result<AgentArgs, Failure> {
     let argv = argv::normalise(&root, command_line.into_iter().skip(1));
     let matches = super::parse(&root, &argv).ok();
     let matches = matches.as_ref().and_then(|matches| matches.subcommand_matches("agent"));
-    let matches = matches.ok_or_else(|| Failure::Refused(format!("-pid={pid}: the process is not `lictor agent`")))?;
+    let matches =
+        matches.ok_or_else(|| CommandError::Refused(format!("-pid={pid}: the process is not `lictor agent`")))?;
     Ok(config::flags::read(matches)?)
 }
 
-fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> {
+fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandError> {
     let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
     // An agent starts without such an entry, which is not what the author of the file wants.
     let sources = [&Host::any(), here].into_iter().find_map(|host| Sources::load(args.clone(), host).ok());
@@ -84,20 +85,20 @@ fn valid(quiet: bool) -> Output {
     if quiet { Output::default() } else { Output::line("Configuration is valid!") }
 }
 
-fn invalid(cause: impl std::fmt::Display) -> Failure {
-    Failure::Refused(format!("Config validation failed: {cause}"))
+fn invalid(cause: impl std::fmt::Display) -> CommandError {
+    CommandError::Refused(format!("Config validation failed: {cause}"))
 }
 
 /// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
-pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Failure> {
-    let (resolved, amiss) = match (config::load(args, &Host::any()), config::load(args, here)) {
-        (Ok(resolved), at_home) => (resolved, at_home.err()),
+pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, CommandError> {
+    let (resolved, local_error) = match (config::load(args, &Host::any()), config::load(args, here)) {
+        (Ok(resolved), local_result) => (resolved, local_result.err()),
         // A template may fail for every address, and still work on this machine.
         (Err(_), Ok(resolved)) => (resolved, None),
         (Err(error), Err(_)) => return Err(invalid(error)),
     };
     watches::read(&resolved).map_err(invalid)?;
-    let mut local = Vec::from_iter(amiss.map(|error| error.to_string()));
+    let mut local = Vec::from_iter(local_error.map(|error| error.to_string()));
     match preflight::check(&resolved) {
         Err(error) if error.is_local() => local.push(error.to_string()),
         result => result.map_err(invalid)?,
@@ -112,7 +113,7 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Fai
 mod tests {
     use super::*;
 
-    fn validate(text: &str) -> Result<Output, Failure> {
+    fn validate(text: &str) -> Result<Output, CommandError> {
         let args = AgentArgs { fragments: vec![format!("data_dir = \"/d\"\n{text}")], ..AgentArgs::default() };
         check(&args, &Host::any(), true)
     }

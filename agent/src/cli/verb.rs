@@ -35,7 +35,7 @@ impl Output {
         Self::text(format!("{text}\n"))
     }
 
-    pub(crate) fn complaint(text: impl std::fmt::Display, code: u8) -> Self {
+    pub(crate) fn stderr_line(text: impl std::fmt::Display, code: u8) -> Self {
         Self { stderr: format!("{text}\n"), code, ..Self::default() }
     }
 
@@ -61,18 +61,18 @@ impl Output {
 
 /// Why a command failed. The exit code is 1.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum CommandError {
     /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
     /// A request failed; `context` says what it was for.
-    #[error("{doing}: {source}")]
-    Asking { doing: String, source: ClientError },
+    #[error("{context}: {source}")]
+    Request { context: String, source: ClientError },
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A failure with a suggestion of what may have been meant.
     #[error("{0}; did you mean {1:?}?")]
-    Meant(Box<Self>, String),
+    DidYouMean(Box<Self>, String),
     #[error(transparent)]
     Config(#[from] lictor_config::ConfigError),
     #[error(transparent)]
@@ -82,38 +82,38 @@ pub(crate) enum Failure {
     Refused(String),
 }
 
-impl Failure {
+impl CommandError {
     pub(crate) fn no_signals(error: std::io::Error) -> Self {
         Self::Refused(format!("signals cannot be handled: {}", cause(&error)))
     }
 
     /// For `map_err`: adds what the request was for.
-    pub(crate) fn doing(doing: impl Into<String>) -> impl FnOnce(ClientError) -> Self {
-        let doing = doing.into();
-        move |source| Self::Asking { doing, source }
+    pub(crate) fn context(context: impl Into<String>) -> impl FnOnce(ClientError) -> Self {
+        let context = context.into();
+        move |source| Self::Request { context, source }
     }
 
     /// The rule that the client's token lacks, if that was the reason.
     pub(crate) fn missing_rule(&self) -> Option<&str> {
         match self {
-            Self::Asking { source: ClientError::Status { missing_rule, .. }, .. }
+            Self::Request { source: ClientError::Status { missing_rule, .. }, .. }
             | Self::Client(ClientError::Status { missing_rule, .. }) => missing_rule.as_deref(),
-            Self::Meant(failure, _) => failure.missing_rule(),
+            Self::DidYouMean(failure, _) => failure.missing_rule(),
             _ => None,
         }
     }
 
     /// Adds a suggestion of what may have been meant, if there is one.
-    pub(crate) fn hint(self, meant: Option<String>) -> Self {
-        match meant {
-            Some(meant) => Self::Meant(Box::new(self), meant),
+    pub(crate) fn hint(self, suggestion: Option<String>) -> Self {
+        match suggestion {
+            Some(suggestion) => Self::DidYouMean(Box::new(self), suggestion),
             None => self,
         }
     }
 }
 
 /// The process environment, as far as commands depend on it.
-pub(crate) struct World {
+pub(crate) struct Environment {
     pub(crate) env: fn(&str) -> Option<String>,
     /// Standard output is a terminal and NO_COLOR is not set.
     pub(crate) bold: bool,
@@ -121,12 +121,12 @@ pub(crate) struct World {
     pub(crate) consul: bool,
 }
 
-impl World {
-    pub(crate) fn client(&self, matches: &ArgMatches) -> Result<Client, Failure> {
+impl Environment {
+    pub(crate) fn client(&self, matches: &ArgMatches) -> Result<Client, CommandError> {
         Ok(Client::new(self.client_options(matches)?)?)
     }
 
-    pub(crate) fn client_options(&self, matches: &ArgMatches) -> Result<Options, Failure> {
+    pub(crate) fn client_options(&self, matches: &ArgMatches) -> Result<Options, CommandError> {
         let options = Options::read(matches, &self.env)?;
         for warning in &options.warnings {
             console::write(LogLevel::Warn, &format!("Warning: {warning}"));

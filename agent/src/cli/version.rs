@@ -1,7 +1,7 @@
 //! `version`: lictor's own release and revision, and the level of Consul that it is compatible with.
 
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_core::view::{CONSUL_LEVEL, VERSION};
 use serde_json::json;
@@ -13,10 +13,10 @@ pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).arg(format::flag())
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     Ok(match Format::read(matches)? {
         Format::Json => Output::line(machine(REVISION)),
-        Format::Pretty => Output::text(pretty(world.consul, REVISION)),
+        Format::Pretty => Output::text(pretty(environment.consul, REVISION)),
     })
 }
 

@@ -3,7 +3,7 @@
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use serde::{Deserialize, Serialize};
 
@@ -67,14 +67,15 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let format = Format::read(matches)?;
     let query: Vec<_> = ["service", "node"]
         .into_iter()
         .filter_map(|name| Some((name, matches.get_one::<String>(name)?.clone())))
         .collect();
-    let checks: Vec<MonitoredCheck> = client.get(PATH, &query).map_err(Failure::doing("Error reading the votes"))?;
+    let checks: Vec<MonitoredCheck> =
+        client.get(PATH, &query).map_err(CommandError::context("Error reading the votes"))?;
     if format == Format::Json {
         return Ok(format::json(&checks));
     }
@@ -91,5 +92,5 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         rows.extend(votes.iter().map(|vote| row(vote.monitor(), &vote.status, &vote.output)));
         rows.extend(votes.is_empty().then(|| row("-", "-", problem)));
     }
-    Ok(Output::table(table::render(&["Node", "Check", "Status", "Monitor", "Vote", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Node", "Check", "Status", "Monitor", "Vote", "Output"], &rows, environment.bold)))
 }

@@ -1,12 +1,12 @@
 //! `watch`: shows a part of the catalog once, or runs a program whenever it changes. It prints by itself, because it
 //! does not end.
 
-use super::child::{self, Ended, Program};
+use super::child::{self, Exit, Program};
 use super::client;
 use super::client::{Client, ClientError, escape};
 use super::os::process::describe_exit;
 use super::terminal;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
@@ -48,7 +48,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 /// How a response is converted for the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum PayloadForm {
     /// Unchanged.
     Whole,
     /// Unchanged, and passed on again when ACLs begin or cease to hide rows.
@@ -63,34 +63,38 @@ enum Form {
 
 /// The watch that the command line describes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct WatchQuery {
     path: String,
     query: Vec<(&'static str, String)>,
-    form: Form,
+    form: PayloadForm,
 }
 
-impl Wanted {
+impl WatchQuery {
     pub(super) const fn list(path: String) -> Self {
-        Self { path, query: Vec::new(), form: Form::List }
+        Self { path, query: Vec::new(), form: PayloadForm::List }
     }
 
-    pub(super) fn read(matches: &ArgMatches) -> Result<Self, Failure> {
+    pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
-        let usage = |text: &str| Failure::Usage(text.to_owned());
+        let usage = |text: &str| CommandError::Usage(text.to_owned());
         let kind = text("type").ok_or_else(|| usage("Watch type must be specified"))?;
         let mut query = Vec::new();
-        let (flags, path, form): (&[&str], String, Form) = match kind.as_str() {
+        let (flags, path, form): (&[&str], String, PayloadForm) = match kind.as_str() {
             "key" => {
                 let key = text("key").ok_or_else(|| usage("Must specify a single key to watch"))?;
-                (&["key"], format!("/v1/kv/{}", escape(key.strip_prefix('/').unwrap_or(&key))), Form::Key)
+                (&["key"], format!("/v1/kv/{}", escape(key.strip_prefix('/').unwrap_or(&key))), PayloadForm::Key)
             }
             "keyprefix" => {
                 let prefix = text("prefix").ok_or_else(|| usage("Must specify a single prefix to watch"))?;
                 query.push(("recurse", String::new()));
-                (&["prefix"], format!("/v1/kv/{}", escape(prefix.strip_prefix('/').unwrap_or(&prefix))), Form::Keys)
+                (
+                    &["prefix"],
+                    format!("/v1/kv/{}", escape(prefix.strip_prefix('/').unwrap_or(&prefix))),
+                    PayloadForm::Keys,
+                )
             }
-            "services" => (&["filter"], "/v1/catalog/services".to_owned(), Form::Whole),
-            "nodes" => (&["filter"], "/v1/catalog/nodes".to_owned(), Form::Whole),
+            "services" => (&["filter"], "/v1/catalog/services".to_owned(), PayloadForm::Whole),
+            "nodes" => (&["filter"], "/v1/catalog/nodes".to_owned(), PayloadForm::Whole),
             "service" => {
                 let service = text("service").ok_or_else(|| usage("Must specify a single service to watch"))?;
                 query.extend(matches.get_many("tag").into_iter().flatten().cloned().map(|tag| ("tag", tag)));
@@ -98,32 +102,32 @@ impl Wanted {
                     query.push(("passing", "1".to_owned()));
                 }
                 let flags = &["service", "tag", "passingonly", "filter"];
-                (flags, format!("/v1/health/service/{}", escape(&service)), Form::Whole)
+                (flags, format!("/v1/health/service/{}", escape(&service)), PayloadForm::Whole)
             }
             "checks" => match (text("service"), text("state")) {
                 (Some(_), Some(_)) => return Err(usage("Cannot specify service and state")),
                 (Some(service), None) => {
-                    (&["service", "filter"], format!("/v1/health/checks/{}", escape(&service)), Form::Whole)
+                    (&["service", "filter"], format!("/v1/health/checks/{}", escape(&service)), PayloadForm::Whole)
                 }
                 (None, state) => {
                     let state = state.unwrap_or_else(|| "any".to_owned());
-                    (&["state", "filter"], format!("/v1/health/state/{}", escape(&state)), Form::Whole)
+                    (&["state", "filter"], format!("/v1/health/state/{}", escape(&state)), PayloadForm::Whole)
                 }
             },
             "event" => {
                 query.extend(text("name").map(|name| ("name", name)));
-                (&["name"], "/v1/event/list".to_owned(), Form::Events)
+                (&["name"], "/v1/event/list".to_owned(), PayloadForm::Events)
             }
-            "connect_roots" => (&[], "/v1/agent/connect/ca/roots".to_owned(), Form::Whole),
+            "connect_roots" => (&[], "/v1/agent/connect/ca/roots".to_owned(), PayloadForm::Whole),
             "connect_leaf" => {
                 let service = text("service").ok_or_else(|| usage("Must specify a single service to watch"))?;
-                (&["service"], format!("/v1/agent/connect/ca/leaf/{}", escape(&service)), Form::Whole)
+                (&["service"], format!("/v1/agent/connect/ca/leaf/{}", escape(&service)), PayloadForm::Whole)
             }
-            other => return Err(Failure::Usage(format!("Unsupported watch type: {other}"))),
+            other => return Err(CommandError::Usage(format!("Unsupported watch type: {other}"))),
         };
         for flag in ["key", "prefix", "service", "tag", "passingonly", "state", "name", "filter"] {
             if matches.contains_id(flag) && !flags.contains(&flag) {
-                return Err(Failure::Usage(format!("-{flag} means nothing with -type={kind}")));
+                return Err(CommandError::Usage(format!("-{flag} means nothing with -type={kind}")));
             }
         }
         query.extend(text("filter").map(|filter| ("filter", filter)));
@@ -133,7 +137,7 @@ impl Wanted {
 
 /// The position of a watch, and what it last passed on.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct WatchState {
     cursor: Cursor,
     /// Whether ACLs hid rows of the last response.
     pub(super) filtered: bool,
@@ -142,7 +146,7 @@ pub(super) struct Seen {
     event: Option<String>,
 }
 
-impl Seen {
+impl WatchState {
     pub(super) const fn new() -> Self {
         Self { cursor: Cursor::new(BACKOFF), filtered: false, payload: None, event: None }
     }
@@ -153,25 +157,27 @@ impl Seen {
     }
 
     /// Records a response. Returns its payload if that differs from the last one.
-    fn news(&mut self, form: Form, answer: &Response) -> Result<Option<String>, serde_json::Error> {
-        self.cursor.advance(answer.index());
+    fn change(&mut self, form: PayloadForm, response: &Response) -> Result<Option<String>, serde_json::Error> {
+        self.cursor.advance(response.index());
         let payload = match form {
-            Form::Key if answer.status == 404 => "null".to_owned(),
-            Form::Keys if answer.status == 404 => "[]".to_owned(),
-            Form::Whole | Form::List | Form::Keys => {
-                serde_json::from_slice::<&RawValue>(&answer.body)?.get().to_owned()
+            PayloadForm::Key if response.status == 404 => "null".to_owned(),
+            PayloadForm::Keys if response.status == 404 => "[]".to_owned(),
+            PayloadForm::Whole | PayloadForm::List | PayloadForm::Keys => {
+                serde_json::from_slice::<&RawValue>(&response.body)?.get().to_owned()
             }
-            Form::Key => {
-                let rows: Vec<&RawValue> = serde_json::from_slice(&answer.body)?;
+            PayloadForm::Key => {
+                let rows: Vec<&RawValue> = serde_json::from_slice(&response.body)?;
                 rows.first().map_or_else(|| "null".to_owned(), |row| outdented(row.get()))
             }
-            Form::Events => match self.events(&answer.body)? {
+            PayloadForm::Events => match self.events(&response.body)? {
                 Some(payload) => payload,
                 None => return Ok(None),
             },
         };
-        let was_filtered = std::mem::replace(&mut self.filtered, answer.is_filtered());
-        if self.payload.as_ref() == Some(&payload) && (form != Form::List || was_filtered == answer.is_filtered()) {
+        let was_filtered = std::mem::replace(&mut self.filtered, response.is_filtered());
+        if self.payload.as_ref() == Some(&payload)
+            && (form != PayloadForm::List || was_filtered == response.is_filtered())
+        {
             return Ok(None);
         }
         self.payload = Some(payload.clone());
@@ -221,88 +227,103 @@ pub(super) fn compact(json: &str) -> String {
     json.chars().filter(|c| keep(c)).collect()
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let wanted = Wanted::read(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let watched = WatchQuery::read(matches)?;
     let words: Vec<String> = matches.get_many("child").into_iter().flatten().cloned().collect();
     let shell = matches.get_one::<bool>("shell") != Some(&false);
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     // Later failures are retried, but a wrong address or token at the start is a mistake in the command.
-    match client.block_on(poll(&client, &wanted, 0, false)) {
+    match client.block_on(poll(&client, &watched, 0, false)) {
         Ok(_) => {}
         Err(ClientError::Status { status, .. }) if status != 403 => {}
-        Err(error) => return Err(Failure::doing("Error querying Consul agent")(error)),
+        Err(error) => return Err(CommandError::context("Error querying Consul agent")(error)),
     }
-    let mut seen = Seen::new();
+    let mut state = WatchState::new();
     if words.is_empty() {
-        let payload = client.block_on(next(&client, &wanted, &mut seen, true, complain))?;
+        let payload = client.block_on(next(&client, &watched, &mut state, true, warn))?;
         return Ok(Output::line(payload));
     }
-    client.block_on(follow(&client, &wanted, &Program { words, shell, in_agent: false }, seen))
+    client.block_on(follow(&client, &watched, &Program { words, shell, in_agent: false }, state))
 }
 
 /// Runs the program for each change, until it fails or a signal ends this process.
-async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: Seen) -> Result<Output, Failure> {
-    let failed = |problem: &dyn Display| Failure::Refused(format!("Error executing handler: {problem}"));
+async fn follow(
+    client: &Client,
+    watched: &WatchQuery,
+    program: &Program,
+    mut state: WatchState,
+) -> Result<Output, CommandError> {
+    let failed = |problem: &dyn Display| CommandError::Refused(format!("Error executing handler: {problem}"));
     let mut signals = child::signals().map_err(|error| failed(&error))?;
     loop {
         let payload = tokio::select! {
             biased;
             _ = signals.next() => return Ok(Output::default()),
-            payload = next(client, wanted, &mut seen, false, complain) => compact(&payload?) + "\n",
+            payload = next(client, watched, &mut state, false, warn) => compact(&payload?) + "\n",
         };
-        let index = seen.index().to_string();
+        let index = state.index().to_string();
         let ran = program.run(("CONSUL_INDEX", &index), payload.as_bytes(), &mut signals).await;
         match ran.map_err(|error| failed(&error))? {
             // A signal that stops the program also stops this process.
-            Ended { asked: true, .. } => return Ok(Output::default()),
-            Ended { status, .. } if status.success() => {}
-            Ended { status, .. } => return Err(failed(&describe_exit(status))),
+            Exit { stop_requested: true, .. } => return Ok(Output::default()),
+            Exit { status, .. } if status.success() => {}
+            Exit { status, .. } => return Err(failed(&describe_exit(status))),
         }
     }
 }
 
-pub(super) fn complain(problem: &str) {
+pub(super) fn warn(problem: &str) {
     let _ = writeln!(terminal::stderr(), "{problem}");
 }
 
 /// Waits until the watched data differs from what was seen. While the agent is unreachable, it keeps trying.
 pub(super) async fn next(
     client: &Client,
-    wanted: &Wanted,
-    seen: &mut Seen,
+    watched: &WatchQuery,
+    state: &mut WatchState,
     pretty: bool,
-    complain: fn(&str),
-) -> Result<String, Failure> {
-    let doing = || Failure::doing("Watch errored");
+    warn: fn(&str),
+) -> Result<String, CommandError> {
+    let context = || CommandError::context("Watch errored");
     loop {
-        tokio::time::sleep(seen.cursor.delay()).await;
-        match poll(client, wanted, seen.index(), pretty).await {
-            Ok(answer) => {
-                let news = seen.news(wanted.form, &answer).map_err(|error| client.strange(&error)).map_err(doing())?;
-                if let Some(payload) = news {
+        tokio::time::sleep(state.cursor.delay()).await;
+        match poll(client, watched, state.index(), pretty).await {
+            Ok(response) => {
+                let change = state
+                    .change(watched.form, &response)
+                    .map_err(|error| client.decode_error(&error))
+                    .map_err(context())?;
+                if let Some(payload) = change {
                     return Ok(payload);
                 }
             }
             Err(error) if error.is_temporary() => {
-                seen.cursor.fail(&mut Rng::new(clock::now().0));
-                complain(&format!("Watch errored: {error}, retry in {:.0}s", seen.cursor.delay().as_secs_f64()));
+                state.cursor.fail(&mut Rng::new(clock::now().0));
+                warn(&format!("Watch errored: {error}, retry in {:.0}s", state.cursor.delay().as_secs_f64()));
             }
-            Err(error) => return Err(doing()(error)),
+            Err(error) => return Err(context()(error)),
         }
     }
 }
 
-pub(super) async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: bool) -> Result<Response, ClientError> {
-    let mut query = wanted.query.clone();
+pub(super) async fn poll(
+    client: &Client,
+    watched: &WatchQuery,
+    index: u64,
+    pretty: bool,
+) -> Result<Response, ClientError> {
+    let mut query = watched.query.clone();
     if index > 0 {
         query.extend([("index", index.to_string()), ("wait", WAIT.to_owned())]);
     }
     if pretty {
         query.push(("pretty", String::new()));
     }
-    let answer = client.send(reqwest::Method::GET, &wanted.path, &query, Vec::new()).await?;
-    let missing = answer.status == 404 && answer.body.is_empty() && matches!(wanted.form, Form::Key | Form::Keys);
-    if answer.status == 200 || missing { Ok(answer) } else { Err(answer.into()) }
+    let response = client.send(reqwest::Method::GET, &watched.path, &query, Vec::new()).await?;
+    let missing = response.status == 404
+        && response.body.is_empty()
+        && matches!(watched.form, PayloadForm::Key | PayloadForm::Keys);
+    if response.status == 200 || missing { Ok(response) } else { Err(response.into()) }
 }
 
 #[cfg(test)]
@@ -310,18 +331,18 @@ mod tests {
     use super::*;
     use crate::cli::argv;
 
-    fn wanted(line: &str) -> Result<Wanted, String> {
+    fn watched(line: &str) -> Result<WatchQuery, String> {
         let root = Command::new("lictor").subcommand(arguments(Command::new("watch")));
         let argv = argv::normalise(&root, format!("watch {line}").split(' ').map(str::to_owned));
         let matches = root.try_get_matches_from(std::iter::once("lictor".to_owned()).chain(argv)).expect("flags");
-        Wanted::read(matches.subcommand_matches("watch").expect("watch")).map_err(|failure| failure.to_string())
+        WatchQuery::read(matches.subcommand_matches("watch").expect("watch")).map_err(|failure| failure.to_string())
     }
 
     #[track_caller]
     fn check(line: &str, path: &str, query: &[(&'static str, &str)]) {
-        let wanted = wanted(line).expect(line);
+        let watched = watched(line).expect(line);
         let query: Vec<_> = query.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        assert_eq!((wanted.path.as_str(), wanted.query), (path, query), "{line}");
+        assert_eq!((watched.path.as_str(), watched.query), (path, query), "{line}");
     }
 
     #[test]
@@ -350,17 +371,17 @@ mod tests {
             ("-type=checks -service=a -state=any", "Cannot specify service and state"),
             ("-type=key -key=a -tag=x", "-tag means nothing with -type=key"),
         ] {
-            assert_eq!(wanted(line), Err(complaint.to_owned()), "{line}");
+            assert_eq!(watched(line), Err(complaint.to_owned()), "{line}");
         }
     }
 
-    fn answer(status: u16, index: u64, body: &str) -> Response {
+    fn response(status: u16, index: u64, body: &str) -> Response {
         Response::new(status, http::HeaderMap::new(), body.to_owned()).with_header("x-consul-index", &index.to_string())
     }
 
     #[track_caller]
-    fn news(seen: &mut Seen, form: Form, answer: &Response, expected: Option<&str>) {
-        assert_eq!(seen.news(form, answer).expect("JSON").as_deref(), expected);
+    fn change(state: &mut WatchState, form: PayloadForm, response: &Response, expected: Option<&str>) {
+        assert_eq!(state.change(form, response).expect("JSON").as_deref(), expected);
     }
 
     #[test]
@@ -379,33 +400,38 @@ mod tests {
 
     #[test]
     fn what_is_the_same_is_no_news() {
-        let seen = &mut Seen::new();
-        news(seen, Form::Key, &answer(404, 3, ""), Some("null"));
-        news(seen, Form::Key, &answer(404, 4, ""), None);
-        news(seen, Form::Key, &answer(200, 5, "[{\"Key\":\"a\"}]"), Some("{\"Key\":\"a\"}"));
-        news(seen, Form::Key, &answer(200, 9, "[{\"Key\":\"a\"}]"), None);
-        assert_eq!(seen.index(), 9);
-        news(seen, Form::Key, &answer(200, 2, "[{\"Key\":\"b\"}]"), Some("{\"Key\":\"b\"}"));
-        assert_eq!(seen.index(), 2, "the server was reset");
-        let seen = &mut Seen::new();
-        news(
-            seen,
-            Form::Key,
-            &answer(200, 1, "[\n    {\n        \"Key\": \"a\"\n    }\n]\n"),
+        let state = &mut WatchState::new();
+        change(state, PayloadForm::Key, &response(404, 3, ""), Some("null"));
+        change(state, PayloadForm::Key, &response(404, 4, ""), None);
+        change(state, PayloadForm::Key, &response(200, 5, "[{\"Key\":\"a\"}]"), Some("{\"Key\":\"a\"}"));
+        change(state, PayloadForm::Key, &response(200, 9, "[{\"Key\":\"a\"}]"), None);
+        assert_eq!(state.index(), 9);
+        change(state, PayloadForm::Key, &response(200, 2, "[{\"Key\":\"b\"}]"), Some("{\"Key\":\"b\"}"));
+        assert_eq!(state.index(), 2, "the server was reset");
+        let state = &mut WatchState::new();
+        change(
+            state,
+            PayloadForm::Key,
+            &response(200, 1, "[\n    {\n        \"Key\": \"a\"\n    }\n]\n"),
             Some("{\n    \"Key\": \"a\"\n}"),
         );
-        let seen = &mut Seen::new();
-        news(seen, Form::Keys, &answer(404, 3, ""), Some("[]"));
-        assert!(seen.news(Form::Whole, &answer(200, 4, "{")).is_err());
+        let state = &mut WatchState::new();
+        change(state, PayloadForm::Keys, &response(404, 3, ""), Some("[]"));
+        assert!(state.change(PayloadForm::Whole, &response(200, 4, "{")).is_err());
     }
 
     #[test]
     fn events_are_handed_on_once() {
-        let seen = &mut Seen::new();
-        news(seen, Form::Events, &answer(200, 1, "[]"), Some("[]"));
-        news(seen, Form::Events, &answer(200, 2, "[]"), None);
-        news(seen, Form::Events, &answer(200, 3, r#"[{"ID":"a"},{"ID":"b"}]"#), Some(r#"[{"ID":"a"},{"ID":"b"}]"#));
-        news(seen, Form::Events, &answer(200, 3, r#"[{"ID":"a"},{"ID":"b"}]"#), None);
-        news(seen, Form::Events, &answer(200, 4, r#"[{"ID":"b"},{"ID":"c"}]"#), Some(r#"[{"ID":"c"}]"#));
+        let state = &mut WatchState::new();
+        change(state, PayloadForm::Events, &response(200, 1, "[]"), Some("[]"));
+        change(state, PayloadForm::Events, &response(200, 2, "[]"), None);
+        change(
+            state,
+            PayloadForm::Events,
+            &response(200, 3, r#"[{"ID":"a"},{"ID":"b"}]"#),
+            Some(r#"[{"ID":"a"},{"ID":"b"}]"#),
+        );
+        change(state, PayloadForm::Events, &response(200, 3, r#"[{"ID":"a"},{"ID":"b"}]"#), None);
+        change(state, PayloadForm::Events, &response(200, 4, r#"[{"ID":"b"},{"ID":"c"}]"#), Some(r#"[{"ID":"c"}]"#));
     }
 }

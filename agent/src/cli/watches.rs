@@ -4,8 +4,8 @@
 use super::child::{self, Program};
 use super::client::{Client, Options, causes};
 use super::os::process::describe_exit;
-use super::verb::Failure;
-use super::watch::{self, Seen, Wanted};
+use super::verb::CommandError;
+use super::watch::{self, WatchQuery, WatchState};
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 use lictor_base::cause::cause;
@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// One watch, ready to start.
 pub(crate) struct Watch {
     client: Client,
-    wanted: Wanted,
+    watched: WatchQuery,
     handler: Handler,
 }
 
@@ -39,15 +39,15 @@ enum Handler {
 /// All watches of the configuration, each as it is written and ready to start.
 ///
 /// # Errors
-/// [`Failure::Refused`] for the first that is not valid.
-pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, Failure> {
+/// [`CommandError::Refused`] for the first that is not valid.
+pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, CommandError> {
     let one = |watch: &Value| match watch {
         Value::Object(watch) => Watch::read(watch),
         other => Err(format!("expected a block, got {other}")),
     };
-    let numbered = config.watches.iter().enumerate().map(|(place, watch)| match one(watch) {
+    let numbered = config.watches.iter().enumerate().map(|(position, watch)| match one(watch) {
         Ok(read) => Ok((watch.clone(), read)),
-        Err(problem) => Err(Failure::Refused(format!("watches: number {}: {problem}", place + 1))),
+        Err(problem) => Err(CommandError::Refused(format!("watches: number {}: {problem}", position + 1))),
     });
     numbered.collect()
 }
@@ -68,15 +68,15 @@ impl Watches {
     ///
     /// # Errors
     /// As [`read`]; then nothing is changed.
-    pub(crate) fn follow(&mut self, config: &Resolved) -> Result<(), Failure> {
-        let wanted = read(config)?;
+    pub(crate) fn update(&mut self, config: &Resolved) -> Result<(), CommandError> {
+        let watched = read(config)?;
         let mut before = std::mem::take(&mut self.running);
-        for (written, watch) in wanted {
-            let kept = match before.iter().position(|(known, _)| *known == written) {
-                Some(place) => before.swap_remove(place),
+        for (written, watch) in watched {
+            let running = match before.iter().position(|(known, _)| *known == written) {
+                Some(position) => before.swap_remove(position),
                 None => (written, watch.start(self.api.clone())),
             };
-            self.running.push(kept);
+            self.running.push(running);
         }
         // What is left in `before` ends, as its senders are dropped.
         Ok(())
@@ -119,7 +119,7 @@ impl Watch {
                 }
                 _ => error.to_string().lines().next().unwrap_or_default().to_owned(),
             })?;
-        let wanted = Wanted::read(&matches).map_err(|failure| failure.to_string())?;
+        let watched = WatchQuery::read(&matches).map_err(|failure| failure.to_string())?;
         let client = Options::read(&matches, &|_| None).and_then(Client::new).map_err(|error| error.to_string())?;
         let handler = match (kind.as_str(), program, http) {
             ("script", Some(program), _) => Handler::Program(program),
@@ -130,7 +130,7 @@ impl Watch {
             ("http", _, None) => return Err("http_handler_config is missing".to_owned()),
             (kind, ..) => return Err(format!("handler_type: {kind:?} is neither script nor http")),
         };
-        Ok(Self { client, wanted, handler })
+        Ok(Self { client, watched, handler })
     }
 
     /// Runs until the sender is dropped. A program that runs by then is waited for.
@@ -144,19 +144,19 @@ impl Watch {
     }
 
     fn run(self, mut dropped: oneshot::Receiver<()>) {
-        let Self { client, wanted, handler } = self;
+        let Self { client, watched, handler } = self;
         let ended = client.block_on(async {
-            let mut seen = Seen::new();
+            let mut state = WatchState::new();
             loop {
-                let news = tokio::select! {
-                    news = watch::next(&client, &wanted, &mut seen, false, |text| tracing::warn!("{text}")) => news,
+                let change = tokio::select! {
+                    change = watch::next(&client, &watched, &mut state, false, |text| tracing::warn!("{text}")) => change,
                     _ = &mut dropped => break None,
                 };
-                let payload = match news {
+                let payload = match change {
                     Ok(payload) => watch::compact(&payload) + "\n",
                     Err(failure) => break Some(failure),
                 };
-                if let Err(problem) = handler.take(&seen.index().to_string(), payload).await {
+                if let Err(problem) = handler.invoke(&state.index().to_string(), payload).await {
                     tracing::error!("Failed to run watch handler: {problem}");
                 }
             }
@@ -173,7 +173,7 @@ impl Handler {
         let mut url = None;
         let mut method = Method::POST;
         let mut timeout = REQUEST_TIMEOUT;
-        let mut trusting = false;
+        let mut skip_verify = false;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         for (key, value) in config {
             // Without the value, since a URL or header may hold a credential.
@@ -184,7 +184,7 @@ impl Handler {
                 }
                 ("method", Value::String(text)) => method = text.parse().map_err(|error| wrong(&error))?,
                 ("timeout", Value::String(text)) => timeout = parse_duration(text).map_err(|error| wrong(&error))?,
-                ("tls_skip_verify", Value::Bool(on)) => trusting = *on,
+                ("tls_skip_verify", Value::Bool(on)) => skip_verify = *on,
                 ("header", Value::Object(all)) => {
                     for (name, value) in
                         all.iter().flat_map(|(name, one)| listed(one).iter().map(move |one| (name, one)))
@@ -199,7 +199,7 @@ impl Handler {
         }
         let url = url.ok_or("path is missing: where is it to go?")?;
         let tls = lictor_pki::client::config(
-            if trusting { ServerTrust::Anyone } else { ServerTrust::System },
+            if skip_verify { ServerTrust::Anyone } else { ServerTrust::System },
             None,
             lictor_pki::client::HTTP,
         );
@@ -208,7 +208,7 @@ impl Handler {
         Ok(Self::Http { client, method, url })
     }
 
-    async fn take(&self, index: &str, payload: String) -> Result<(), String> {
+    async fn invoke(&self, index: &str, payload: String) -> Result<(), String> {
         match self {
             Self::Program(program) => {
                 // New for each run, so that signals received between two runs do not affect the next one.

@@ -1,6 +1,6 @@
 //! What the balancer has observed of one instance.
 
-use super::{Instance, MEMORY, MemberId, Outcome};
+use super::{Instance, MemberId, OUTCOME_LIFETIME, Outcome};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ impl<T> Member<T> {
             Outcome::Started(latency) => {
                 // A started stream may still hang, so it does not usually reset the failures. But a connection can last
                 // for days, and failures from an earlier outage must not stay for that long.
-                if self.is_outlier() || now.since(self.failed_at) > MEMORY {
+                if self.is_outlier() || now.since(self.failed_at) > OUTCOME_LIFETIME {
                     self.failures = 0;
                 }
                 self.add_sample(latency);
@@ -156,7 +156,7 @@ impl<T> Member<T> {
     }
 
     /// Ends an ejection early.
-    pub(super) fn admit(&mut self, now: Instant) {
+    pub(super) fn end_ejection(&mut self, now: Instant) {
         self.ejection = self.ejection.map(|(_, length)| (now, length));
     }
 }

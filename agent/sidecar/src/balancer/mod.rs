@@ -30,7 +30,7 @@ const ERROR_TOLERANCE: f64 = 0.15;
 const HANG_FACTOR: u32 = 4;
 const HANG_MIN: Duration = Duration::from_millis(100);
 /// How long an outcome stays relevant for judging later ones.
-const MEMORY: Duration = Duration::from_secs(60);
+const OUTCOME_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Names an instance for as long as it stays in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,7 +122,7 @@ impl<T> Balancer<T> {
         // At most half of the instances may be ejected, and the list may have shrunk.
         let limit = self.ejection_limit();
         for member in self.members.iter_mut().filter(|member| member.is_ejected(now)).skip(limit) {
-            member.admit(now);
+            member.end_ejection(now);
         }
         self.invalidate();
     }
@@ -153,7 +153,9 @@ impl<T> Balancer<T> {
         let Some(position) = self.position(id) else { return false };
         match outcome {
             Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => self.completed_at = Some(now),
-            Outcome::Stalled(waited) if self.completed_at.is_some_and(|at| now.since(at) < waited + MEMORY) => {
+            Outcome::Stalled(waited)
+                if self.completed_at.is_some_and(|at| now.since(at) < waited + OUTCOME_LIFETIME) =>
+            {
                 outcome = Outcome::Abandoned(waited)
             }
             Outcome::Stalled(_) => return false,

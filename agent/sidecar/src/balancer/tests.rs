@@ -220,7 +220,7 @@ fn endless_streams_and_past_outages_eject_nothing() {
     let Simulation { mut balancer, mut now, .. } = Simulation::new(1, (0..2).map(instance));
     // Both fail, and only one can be ejected.
     (0..20).for_each(|number| _ = balancer.report(now, MemberId(number % 2), Outcome::Failure));
-    for (outcome, pause) in [(Outcome::Stalled(SECOND), 10 * SECOND), (Outcome::Failure, 2 * MEMORY)] {
+    for (outcome, pause) in [(Outcome::Stalled(SECOND), 10 * SECOND), (Outcome::Failure, 2 * OUTCOME_LIFETIME)] {
         for _ in 0..10 {
             now = now + pause;
             assert!(!balancer.report(now, MemberId(1), Outcome::Started(MS)));

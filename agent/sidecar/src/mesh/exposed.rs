@@ -1,7 +1,7 @@
 //! A listener that passes the requests for one path to the service, without TLS and without intentions.
 
-use super::inbound::{CLIENT_CERT, HttpRules};
-use crate::proxy::{Handling, Plan, Rejection, Router};
+use super::inbound::{CLIENT_CERT, HttpSettings};
+use crate::proxy::{ForwardingPolicy, Plan, Rejection, Router};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwapOption;
 use http::header::UPGRADE;
@@ -15,7 +15,7 @@ pub(super) struct ExposedConfig {
     /// Empty if any client may connect.
     pub(super) clients: Vec<Network>,
     pub(super) local: Arc<Upstream>,
-    pub(super) handling: Arc<Handling>,
+    pub(super) forwarding: Arc<ForwardingPolicy>,
 }
 
 /// The configuration is removed when the listener closes, so that its remaining connections get 404.
@@ -23,9 +23,9 @@ pub(super) struct ExposedConfig {
 pub(super) struct Exposed(pub(super) ArcSwapOption<ExposedConfig>);
 
 impl Exposed {
-    pub(super) fn admits(&self, client: IpAddr) -> bool {
-        let admits = |clients: &[Network]| clients.is_empty() || clients.iter().any(|network| network.contains(client));
-        self.0.load().as_ref().is_some_and(|config| admits(&config.clients))
+    pub(super) fn allows(&self, client: IpAddr) -> bool {
+        let allows = |clients: &[Network]| clients.is_empty() || clients.iter().any(|network| network.contains(client));
+        self.0.load().as_ref().is_some_and(|config| allows(&config.clients))
     }
 }
 
@@ -35,12 +35,12 @@ impl Router for Exposed {
     }
 
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
-        HttpRules::default().normalize(head)?;
+        HttpSettings::default().normalize(head)?;
         let config = self.0.load_full().filter(|config| head.uri.path() == config.path);
         let config = config.ok_or_else(|| Rejection::new(StatusCode::NOT_FOUND, "this path is not exposed"))?;
         // No client is identified here, and a tunnel would reach other paths.
         head.headers.remove(CLIENT_CERT);
         head.headers.remove(UPGRADE);
-        Plan::among(std::iter::once(&config.local), Some(Arc::clone(&config.handling)))
+        Plan::with_targets(std::iter::once(&config.local), Some(Arc::clone(&config.forwarding)))
     }
 }

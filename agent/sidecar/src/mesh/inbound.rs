@@ -3,7 +3,7 @@
 use super::intentions::{Denial, Policy};
 use super::path::{EscapedSlashes, Normalization, Normalized, replace_path};
 use crate::failover::Fallbacks;
-use crate::proxy::{self, Credentials, Handling, Identity, Plan, Rejection, Router, Stream};
+use crate::proxy::{self, Credentials, ForwardingPolicy, Identity, Plan, Rejection, Router, Stream};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::header::{HOST, TRANSFER_ENCODING};
@@ -34,14 +34,14 @@ enum Underscores {
 
 /// What the `mesh` entry and the proxy's settings say about incoming requests.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct HttpRules {
+pub(super) struct HttpSettings {
     paths: Normalization,
     underscores: Underscores,
     removes_client_cert: bool,
     headers_max_kb: Option<u64>,
 }
 
-impl HttpRules {
+impl HttpSettings {
     pub(super) fn new(mesh: &MeshSettings, headers_max_kb: Option<u64>) -> Self {
         let given = mesh.request_normalization().cloned().unwrap_or_default();
         let escaped_slashes = match &*given.path_with_escaped_slashes_action {
@@ -132,8 +132,8 @@ pub(super) struct InboundConfig {
     /// The service behind the proxy.
     pub(super) local: Arc<Upstream>,
     /// `None` for TCP.
-    pub(super) http: Option<Arc<Handling>>,
-    pub(super) rules: HttpRules,
+    pub(super) http: Option<Arc<ForwardingPolicy>>,
+    pub(super) rules: HttpSettings,
     pub(super) policy: Arc<Policy>,
     pub(super) connections_max: u64,
 }
@@ -146,8 +146,8 @@ pub(super) struct Inbound {
     policy_changes: watch::Sender<()>,
     connections: AtomicU64,
     /// Separate, so that failed handshakes do not hide denials.
-    refusals: Seldom,
-    denials: Seldom,
+    handshake_log_throttle: Seldom,
+    denial_log_throttle: Seldom,
 }
 
 /// A connection whose TLS handshake has succeeded.
@@ -166,8 +166,8 @@ impl Inbound {
             config,
             policy_changes: watch::Sender::default(),
             connections: 0.into(),
-            refusals: Seldom::new(),
-            denials: Seldom::new(),
+            handshake_log_throttle: Seldom::new(),
+            denial_log_throttle: Seldom::new(),
         }
     }
 
@@ -198,7 +198,7 @@ impl Inbound {
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
             Err(error) => {
                 self.config.load().local.count(|counters| counters.denied += 1);
-                if self.refusals.lets() {
+                if self.handshake_log_throttle.lets() {
                     tracing::warn!("refused a connection from {address}: {}", lictor_pki::explain(&error));
                 }
             }
@@ -221,23 +221,23 @@ impl Inbound {
     /// The connection is closed when the intentions no longer allow it.
     async fn serve_tcp(&self, stream: Stream, source: &str) {
         let mut changes = self.policy_changes.subscribe();
-        let Some(local) = self.admit(source) else { return };
+        let Some(local) = self.authorize_connection(source) else { return };
         tokio::select! {
             () = proxy::serve_tcp(stream, local, Fallbacks::default()) => {}
-            () = async { while changes.changed().await.is_ok() && self.admit(source).is_some() {} } => {}
+            () = async { while changes.changed().await.is_ok() && self.authorize_connection(source).is_some() {} } => {}
         }
     }
 
-    fn admit(&self, source: &str) -> Option<Arc<Upstream>> {
+    fn authorize_connection(&self, source: &str) -> Option<Arc<Upstream>> {
         let config = self.config.load();
         let decision = config.policy.authorize_connection(source);
-        decision.inspect_err(|denial| self.denied(&config, "connection", source, denial)).ok()?;
+        decision.inspect_err(|denial| self.record_denial(&config, "connection", source, denial)).ok()?;
         Some(Arc::clone(&config.local))
     }
 
-    fn denied(&self, config: &InboundConfig, what: &str, source: &str, denial: &Denial) {
+    fn record_denial(&self, config: &InboundConfig, what: &str, source: &str, denial: &Denial) {
         config.local.count(|counters| counters.denied += 1);
-        if self.denials.lets() {
+        if self.denial_log_throttle.lets() {
             tracing::warn!("denied a {what} from {source:?} to {:?}: {denial}", self.service);
         }
     }
@@ -264,11 +264,11 @@ impl Router for Client {
             None => head.headers.remove(CLIENT_CERT),
         };
         if let Err(denial) = config.policy.authorize_request(&self.source, head) {
-            self.inbound.denied(&config, "request", &self.source, &denial);
+            self.inbound.record_denial(&config, "request", &self.source, &denial);
             let reason = format!("{:?} denies this request from {:?}", self.inbound.service, self.source);
             return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
         }
-        Plan::among(std::iter::once(&config.local), config.http.clone())
+        Plan::with_targets(std::iter::once(&config.local), config.http.clone())
     }
 }
 
@@ -279,7 +279,8 @@ mod tests {
     use serde_json::{Value, json};
 
     fn normalize(settings: Value, request: &str) -> Result<request::Parts, Rejection> {
-        let rules = HttpRules::new(&document(json!({"HTTP": {"Incoming": {"RequestNormalization": settings}}})), None);
+        let rules =
+            HttpSettings::new(&document(json!({"HTTP": {"Incoming": {"RequestNormalization": settings}}})), None);
         let mut head = head(request);
         rules.normalize(&mut head).map(|()| head)
     }

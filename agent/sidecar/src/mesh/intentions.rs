@@ -1,7 +1,7 @@
 //! Decides which connections and requests a service accepts. What cannot be enforced is denied.
 
-use super::matcher::{BadRegex, Matcher};
-use super::path::other_readings;
+use super::matcher::{Matcher, RegexError};
+use super::path::other_interpretations;
 use http::request;
 use lictor_catalog::mesh::{Intention, WILDCARD};
 use lictor_mesh::Intentions;
@@ -18,7 +18,7 @@ pub(super) enum Denial {
     #[error("the service might read the path as one that is not allowed")]
     AmbiguousPath,
     #[error(transparent)]
-    Regex(BadRegex),
+    Regex(RegexError),
 }
 
 type Decision = Result<(), Denial>;
@@ -91,9 +91,10 @@ impl Policy {
             permissions.iter().find(|(matcher, _)| matches(matcher)).map_or(&self.default, |(_, decision)| decision)
         };
         decide(&|matcher| matcher.matches(head)).clone()?;
-        let readings = other_readings(head.uri.path(), Self::AMBIGUOUS_PATH_MAX).ok_or(Denial::AmbiguousPath)?;
-        let is_allowed = |path: &String| decide(&|matcher| matcher.matches_reading(head, path)).is_ok();
-        if readings.iter().all(is_allowed) { Ok(()) } else { Err(Denial::AmbiguousPath) }
+        let interpretations =
+            other_interpretations(head.uri.path(), Self::AMBIGUOUS_PATH_MAX).ok_or(Denial::AmbiguousPath)?;
+        let is_allowed = |path: &String| decide(&|matcher| matcher.matches_interpretation(head, path)).is_ok();
+        if interpretations.iter().all(is_allowed) { Ok(()) } else { Err(Denial::AmbiguousPath) }
     }
 }
 

@@ -1,13 +1,13 @@
 //! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
 
 use super::exposed::{Exposed, ExposedConfig};
-use super::inbound::{HttpRules, Inbound, InboundConfig};
+use super::inbound::{HttpSettings, Inbound, InboundConfig};
 use super::intentions::Policy;
 use super::outbound::{Outbound, OutboundConfig};
 use super::routes::{RouteTable, http_version};
 use super::targets::{Target, Targets, listing, local_listing, local_target};
 use crate::error::Error;
-use crate::proxy::{self, Credentials, Handling, Proxy, Stream};
+use crate::proxy::{self, Credentials, ForwardingPolicy, Proxy, Stream};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use arc_swap::ArcSwap;
 use http::Version;
@@ -233,8 +233,8 @@ impl<'a> Listeners<'a> {
         let target = local_target(listen, Protocol::Http, None);
         let local = self.targets.update(target, local_listing(registration, path.local_path_port));
         let version = http_version(&path.protocol.to_ascii_lowercase()).or(Some(Version::HTTP_11));
-        let handling = Arc::new(Handling { version, ..Handling::DEFAULT });
-        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), clients, local, handling })));
+        let forwarding = Arc::new(ForwardingPolicy { version, ..ForwardingPolicy::DEFAULT });
+        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), clients, local, forwarding })));
         Handler::Exposed(exposed)
     }
 
@@ -272,8 +272,8 @@ impl<'a> Listeners<'a> {
         let registration = &*snapshot.registration;
         InboundConfig {
             local: self.targets.update(target, local_listing(registration, registration.proxy.local_service_port)),
-            http: version.map(|_| Arc::new(Handling { version, timeout, ..Handling::DEFAULT })),
-            rules: HttpRules::new(&snapshot.mesh, positive(settings.max_request_headers_kb)),
+            http: version.map(|_| Arc::new(ForwardingPolicy { version, timeout, ..ForwardingPolicy::DEFAULT })),
+            rules: HttpSettings::new(&snapshot.mesh, positive(settings.max_request_headers_kb)),
             policy: Arc::clone(policy),
             connections_max: positive(settings.max_inbound_connections).unwrap_or(u64::MAX),
         }
@@ -289,7 +289,7 @@ async fn accept(listener: Arc<TcpListener>, handler: Handler, workers: Arc<proxy
                 workers.spawn(socket, |socket| inbound.serve(socket, address, Arc::clone(&buffers)))
             }
             Handler::Outbound(outbound) => workers.spawn(socket, |socket| outbound.serve(socket, Arc::clone(&buffers))),
-            Handler::Exposed(exposed) if !exposed.admits(address.ip()) => {}
+            Handler::Exposed(exposed) if !exposed.allows(address.ip()) => {}
             Handler::Exposed(exposed) => {
                 workers.spawn(socket, |socket| proxy::serve_http(Stream::plain(socket), exposed, Arc::clone(&buffers)));
             }

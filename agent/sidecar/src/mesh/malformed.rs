@@ -1,6 +1,6 @@
 //! Malformed paths of requests: see `lictor_agent::malformed`.
 
-use super::path::{EscapedSlashes, Normalization, Normalized, other_readings};
+use super::path::{EscapedSlashes, Normalization, Normalized, other_interpretations};
 use lictor_base::malformed::Verdict;
 
 /// Longer paths are denied before their readings are listed.
@@ -31,7 +31,7 @@ pub fn path(bytes: &[u8]) -> Verdict {
     let Normalized::Forward(path) = Normalization::default().apply(path) else {
         return Err("the path is rejected".to_owned());
     };
-    let readings = other_readings(&path, LENGTH_MAX).ok_or("the path is ambiguous and too long")?;
+    let readings = other_interpretations(&path, LENGTH_MAX).ok_or("the path is ambiguous and too long")?;
     assert!(readings.iter().all(|reading| reading.starts_with('/')), "{readings:?}");
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the regular expression {pattern:?} cannot be compiled: {cause}")]
-pub(super) struct BadRegex {
+pub(super) struct RegexError {
     pattern: String,
     cause: String,
 }
@@ -31,7 +31,7 @@ enum Pattern {
 
 impl Pattern {
     /// From the first of the alternatives that is set.
-    fn new(texts: &[(&str, Position)], regex: &str, ignores_case: bool) -> Result<Self, BadRegex> {
+    fn new(texts: &[(&str, Position)], regex: &str, ignores_case: bool) -> Result<Self, RegexError> {
         if let Some(&(text, position)) = texts.iter().find(|(text, _)| !text.is_empty()) {
             return Ok(Self::Text { text: text.to_owned(), position, ignores_case });
         }
@@ -40,7 +40,7 @@ impl Pattern {
         }
         // Compiled alone first, since `a)|(b` would be valid in the group.
         let anchored = Regex::new(regex).and_then(|_| Regex::new(&format!(r"\A(?:{regex})\z")));
-        anchored.map(Self::Regex).map_err(|error| BadRegex { pattern: regex.to_owned(), cause: error.to_string() })
+        anchored.map(Self::Regex).map_err(|error| RegexError { pattern: regex.to_owned(), cause: error.to_string() })
     }
 
     fn matches(&self, value: &str) -> bool {
@@ -76,7 +76,7 @@ struct Header {
 }
 
 impl Header {
-    fn new(header: &HeaderMatch) -> Result<Self, BadRegex> {
+    fn new(header: &HeaderMatch) -> Result<Self, RegexError> {
         let HeaderMatch { name, exact, prefix, suffix, contains, regex, .. } = header;
         let texts = [
             (&**exact, Position::Whole),
@@ -127,7 +127,7 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
-    pub(super) fn of_route(conditions: &HttpMatch) -> Result<Self, BadRegex> {
+    pub(super) fn of_route(conditions: &HttpMatch) -> Result<Self, RegexError> {
         let paths = [(&*conditions.path_exact, Position::Whole), (&conditions.path_prefix, Position::Start)];
         let path = Pattern::new(&paths, &conditions.path_regex, conditions.case_insensitive)?;
         let parameter = |QueryMatch { name, exact, regex, .. }: &QueryMatch| {
@@ -142,7 +142,7 @@ impl Matcher {
         })
     }
 
-    pub(super) fn of_permission(conditions: HttpPermission) -> Result<Self, BadRegex> {
+    pub(super) fn of_permission(conditions: HttpPermission) -> Result<Self, RegexError> {
         let HttpPermission { path_exact, path_prefix, path_regex, header, methods } = conditions;
         Self::of_route(&HttpMatch { path_exact, path_prefix, path_regex, header, methods, ..HttpMatch::default() })
     }
@@ -152,7 +152,7 @@ impl Matcher {
     }
 
     /// Matches another interpretation of the request's path, which may be percent-decoded.
-    pub(super) fn matches_reading(&self, head: &request::Parts, path: &str) -> bool {
+    pub(super) fn matches_interpretation(&self, head: &request::Parts, path: &str) -> bool {
         let mut patterns = [&self.path].into_iter().chain(&self.decoded_path);
         patterns.any(|pattern| pattern.matches(path)) && self.matches_apart_from_path(head)
     }

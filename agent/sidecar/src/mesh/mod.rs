@@ -20,7 +20,7 @@ mod snapshots;
 mod targets;
 
 use crate::error::Error;
-use crate::proxy::{Credentials, Material, Parameters, Proxy};
+use crate::proxy::{Credentials, Parameters, Proxy, TlsMaterial};
 use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
@@ -43,7 +43,7 @@ pub(crate) struct Mesh<'a> {
     snapshots: Snapshots<'a>,
     listeners: Listeners<'a>,
     credentials: Arc<Credentials>,
-    material: Option<Material>,
+    material: Option<TlsMaterial>,
     /// The warnings of the last snapshot, so that each is logged once.
     warnings: BTreeSet<String>,
     /// Set while the public listener is open.
@@ -137,7 +137,7 @@ impl<'a> Mesh<'a> {
             let TlsParameters { min_version, max_version, cipher_suites } = given.unwrap_or_default();
             Parameters { min_version, max_version, cipher_suites }
         };
-        let material = Material {
+        let material = TlsMaterial {
             trust_domain: snapshot.roots.trust_domain.clone(),
             roots: snapshot.roots.pem(),
             chain: leaf.certificate_pem.clone(),

@@ -61,6 +61,6 @@ impl Router for Outbound {
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
         let config = self.config.load();
         let destination = config.table.route(head)?;
-        Plan::among(config.targets_of(destination), Some(Arc::clone(&destination.handling)))
+        Plan::with_targets(config.targets_of(destination), Some(Arc::clone(&destination.forwarding)))
     }
 }

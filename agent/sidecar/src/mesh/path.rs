@@ -66,7 +66,7 @@ impl Normalization {
 /// The other paths that a program might take this one for. Servers differ in whether they decode escapes, merge slashes,
 /// drop parameters and resolve dots, and in the order. A request is allowed only if all of these are.
 /// `None` if there may be any, and the path is longer than `length_max`.
-pub(super) fn other_readings(path: &str, length_max: usize) -> Option<Vec<String>> {
+pub(super) fn other_interpretations(path: &str, length_max: usize) -> Option<Vec<String>> {
     if is_plain(path) {
         return Some(Vec::new());
     }
@@ -77,14 +77,14 @@ pub(super) fn other_readings(path: &str, length_max: usize) -> Option<Vec<String
     let flip = |path: &str| path.replace('\\', "/");
     let steps: [&dyn Fn(&str) -> String; 7] =
         [&remove_parameters, &decode, &flip, &remove_parameters, &merge_slashes, &remove_dots, &merge_slashes];
-    let mut readings = vec![path.to_owned()];
+    let mut interpretations = vec![path.to_owned()];
     for step in steps {
-        readings.extend(readings.iter().map(|reading| step(reading)).collect::<Vec<_>>());
-        readings.sort_unstable();
-        readings.dedup();
+        interpretations.extend(interpretations.iter().map(|reading| step(reading)).collect::<Vec<_>>());
+        interpretations.sort_unstable();
+        interpretations.dedup();
     }
-    readings.retain(|reading| reading != path);
-    Some(readings)
+    interpretations.retain(|reading| reading != path);
+    Some(interpretations)
 }
 
 /// `None` if the result is invalid.
@@ -198,8 +198,8 @@ mod tests {
         for path in
             ["//admin/x", "/a%2F..%2Fadmin/x", "/a/..;/admin/x", "/admin;v=1/x", "/a%5c..%5cadmin//x", "/%61dmin/x"]
         {
-            assert!(other_readings(path, 99).unwrap().iter().any(|reading| reading == "/admin/x"), "{path}");
+            assert!(other_interpretations(path, 99).unwrap().iter().any(|reading| reading == "/admin/x"), "{path}");
         }
-        assert_eq!(other_readings("/admin/x", 1), Some(Vec::new()));
+        assert_eq!(other_interpretations("/admin/x", 1), Some(Vec::new()));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::matcher::Matcher;
 use super::path::replace_path;
-use crate::proxy::{Handling, HeaderChanges, Rejection, Retries};
+use crate::proxy::{ForwardingPolicy, HeaderChanges, Rejection, RetryPolicy};
 use http::{HeaderName, HeaderValue, StatusCode, Version, request};
 use lictor_catalog::mesh::{Chain, ChainNode, ChainRoute, HeaderModifiers, HttpMatch, RouteDestination, Split};
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub(super) struct Destination {
     /// Positions among the chain's targets, in the order of failover.
     pub(super) targets: Vec<usize>,
     request_headers: Vec<HeaderChanges>,
-    pub(super) handling: Arc<Handling>,
+    pub(super) forwarding: Arc<ForwardingPolicy>,
 }
 
 struct Route {
@@ -139,7 +139,7 @@ impl Destination {
         let changes = |modifiers: [&Option<HeaderModifiers>; 2]| {
             modifiers.into_iter().flatten().map(header_changes).collect::<Result<Vec<_>, _>>()
         };
-        let handling = Handling {
+        let forwarding = ForwardingPolicy {
             version: http_version(&chain.protocol),
             timeout: timeout.map(|nanos| Duration::from_nanos(nanos.try_into().unwrap_or_default())),
             retries: retries(route),
@@ -149,7 +149,7 @@ impl Destination {
             weight_end,
             targets: ids.map(position).collect::<Result<_, _>>()?,
             request_headers: changes([&split.request_headers, &route.request_headers])?,
-            handling: Arc::new(handling),
+            forwarding: Arc::new(forwarding),
         })
     }
 }
@@ -169,15 +169,15 @@ fn header_changes(modifiers: &HeaderModifiers) -> Result<HeaderChanges, String> 
 }
 
 /// `None` if the route says nothing about retries.
-fn retries(route: &RouteDestination) -> Option<Retries> {
+fn retries(route: &RouteDestination) -> Option<RetryPolicy> {
     let RouteDestination { num_retries, retry_on, retry_on_status_codes, retry_on_connect_failure, .. } = route;
     if *num_retries == 0 && retry_on.is_empty() && retry_on_status_codes.is_empty() && !retry_on_connect_failure {
         return None;
     }
-    let mut retries = Retries {
+    let mut retries = RetryPolicy {
         count: (*num_retries).max(1).try_into().unwrap_or(usize::MAX),
         statuses: retry_on_status_codes.iter().filter_map(|code| (*code).try_into().ok()).collect(),
-        ..Retries::default()
+        ..RetryPolicy::default()
     };
     for condition in retry_on {
         retries.on_reset |= matches!(&**condition, "5xx" | "gateway-error" | "reset");
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(request.uri, "http://api/v2/x?y");
         assert_eq!(request.headers, head("GET / a:1 a:2 b:2").headers);
         assert_eq!(destination.targets, [0, 2]);
-        let Handling { version, timeout, retries, .. } = &*destination.handling;
+        let ForwardingPolicy { version, timeout, retries, .. } = &*destination.forwarding;
         assert_eq!((*version, *timeout), (Some(Version::HTTP_2), Some(Duration::from_nanos(7))));
         let retries = retries.as_ref().unwrap();
         assert_eq!((retries.count, retries.on_reset, &retries.statuses[..]), (1, true, &[502, 503, 504][..]));

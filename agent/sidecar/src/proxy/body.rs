@@ -17,21 +17,21 @@ pub(super) const BUFFER_MAX: u64 = 64 << 10;
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Smaller chunks are written at once, and so are not tracked as undelivered.
-const COUNTED_MIN: usize = 4096;
+const TRACKED_MIN: usize = 4096;
 
 /// A chunk that counts as undelivered until hyper has written and dropped it.
-struct CountedPiece {
+struct TrackedChunk {
     data: Bytes,
     _undelivered: Undelivered,
 }
 
-impl CountedPiece {
+impl TrackedChunk {
     fn wrap(data: Bytes) -> Bytes {
         Bytes::from_owner(Self { data, _undelivered: Undelivered::new() })
     }
 }
 
-impl AsRef<[u8]> for CountedPiece {
+impl AsRef<[u8]> for TrackedChunk {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
@@ -77,7 +77,7 @@ pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, conte
     if let Some(idle) = idle {
         idle.touch();
     }
-    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(CountedPiece::wrap))))
+    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(TrackedChunk::wrap))))
 }
 
 /// The part that was read already, followed by the rest.
@@ -177,10 +177,10 @@ impl hyper::body::Body for Body {
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
         if !self.data.is_empty() {
             let data = std::mem::take(&mut self.data);
-            return Poll::Ready(Some(Ok(Frame::data(if data.len() < COUNTED_MIN {
+            return Poll::Ready(Some(Ok(Frame::data(if data.len() < TRACKED_MIN {
                 data
             } else {
-                CountedPiece::wrap(data)
+                TrackedChunk::wrap(data)
             }))));
         }
         if let Some(trailers) = self.trailers.take() {

@@ -38,15 +38,15 @@ pub(crate) fn has_undelivered_data() -> bool {
 impl Proxy {
     /// Waits until no request or connection is in progress.
     pub(crate) async fn idle(&self) {
-        self.delivered_and_quiet(Duration::MAX).await;
+        self.wait_until_quiet(Duration::MAX).await;
     }
 
     /// Waits until all data has been passed on. A connection that merely stays open does not count.
     pub(crate) async fn delivered(&self) {
-        self.delivered_and_quiet(QUIET_TIME).await;
+        self.wait_until_quiet(QUIET_TIME).await;
     }
 
-    async fn delivered_and_quiet(&self, quiet_time: Duration) {
+    async fn wait_until_quiet(&self, quiet_time: Duration) {
         let mut last_data = clock::now();
         loop {
             self.handle_ready_sockets().await;

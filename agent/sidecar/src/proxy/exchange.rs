@@ -25,7 +25,7 @@ const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What an upload waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Awaited {
+pub(crate) enum UploadWait {
     Client,
     Instance,
     /// The whole body was received.
@@ -36,12 +36,12 @@ pub(super) struct Upload {
     /// The first read makes hyper send the client its `100 Continue`, so it waits for the instance's.
     permission: Option<BoxFuture<'static, ()>>,
     idle: Option<IdleTimer>,
-    progress: watch::Sender<Awaited>,
+    progress: watch::Sender<UploadWait>,
 }
 
 impl Upload {
     /// For a streamed body, returns its progress.
-    pub(super) fn begin(request: &mut Request<Body>, idle: Option<&IdleTimer>) -> Option<watch::Receiver<Awaited>> {
+    pub(super) fn begin(request: &mut Request<Body>, idle: Option<&IdleTimer>) -> Option<watch::Receiver<UploadWait>> {
         if request.body().is_complete() {
             return None;
         }
@@ -55,17 +55,17 @@ impl Upload {
             });
             async move { _ = tokio::time::timeout(CONTINUE_TIMEOUT, continued.notified()).await }.boxed()
         });
-        let (progress, receiver) = watch::channel(Awaited::Instance);
+        let (progress, receiver) = watch::channel(UploadWait::Instance);
         request.body_mut().set_reader(Self { permission, idle: idle.cloned(), progress });
         Some(receiver)
     }
 
     /// Returns `false` at the end of the body, or `true` once the instance has taken nothing for this long.
-    pub(super) async fn stalls(mut progress: watch::Receiver<Awaited>, limit: Duration) -> bool {
+    pub(super) async fn stalls(mut progress: watch::Receiver<UploadWait>, limit: Duration) -> bool {
         loop {
             match tokio::time::timeout(limit, progress.changed()).await {
                 Ok(Err(_ended)) => return false,
-                Err(_elapsed) if *progress.borrow() != Awaited::Client => return true,
+                Err(_elapsed) if *progress.borrow() != UploadWait::Client => return true,
                 _ => {}
             }
         }
@@ -74,7 +74,7 @@ impl Upload {
 
 impl Reader for Upload {
     fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
-        self.progress.send_replace(Awaited::Client);
+        self.progress.send_replace(UploadWait::Client);
         if let Some(permission) = &mut self.permission {
             ready!(permission.poll_unpin(context));
             self.permission = None;
@@ -82,9 +82,9 @@ impl Reader for Upload {
         // The response's side ends an idle exchange, as it can tell the client why.
         let frame = ready!(poll_within(rest, &mut None, context));
         self.progress.send_replace(match &frame {
-            Some(Err(_)) => Awaited::Client,
-            Some(Ok(frame)) if frame.is_data() && !rest.incoming.is_end_stream() => Awaited::Instance,
-            _ => Awaited::Response,
+            Some(Err(_)) => UploadWait::Client,
+            Some(Ok(frame)) if frame.is_data() && !rest.incoming.is_end_stream() => UploadWait::Instance,
+            _ => UploadWait::Response,
         });
         if let Some(idle) = &self.idle {
             idle.touch();

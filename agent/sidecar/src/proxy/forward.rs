@@ -2,13 +2,13 @@
 
 use super::body::{Body, BodyError, Source};
 use super::endpoint::ConnectError;
-use super::exchange::{Awaited, Exchange, Upload};
+use super::exchange::{Exchange, Upload, UploadWait};
 use super::idle::IdleTimer;
-use super::router::{Handling, Plan, Rejection, Router};
+use super::router::{ForwardingPolicy, Plan, Rejection, Router};
 use super::{headers, text};
 use crate::balancer::{Address, Outcome};
 use crate::failover::Fallbacks;
-use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstance, Upstream};
+use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstanceError, Upstream};
 use http::{Method, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
@@ -21,17 +21,17 @@ use tokio::sync::watch;
 
 /// Maximum number of times that one request is sent.
 const SENDS_MAX: usize = 3;
-static PLAIN: Handling = Handling::DEFAULT;
+static DEFAULT_POLICY: ForwardingPolicy = ForwardingPolicy::DEFAULT;
 const GRPC_PERMISSION_DENIED: &str = "7";
 const GRPC_INTERNAL: &str = "13";
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ForwardError {
     #[error(transparent)]
-    NoInstance(#[from] NoInstance),
+    NoInstance(#[from] NoInstanceError),
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    #[error("the request to {address} failed: {}", innermost(.source))]
+    #[error("the request to {address} failed: {}", root_cause(.source))]
     Broken { address: Address, source: BodyError },
     #[error("{0} has refused the request without processing it")]
     Refused(Address),
@@ -39,13 +39,13 @@ enum Failure {
     Timeout { address: Address, limit: TimeLimit },
     #[error("no data was exchanged with {0} within -idle-timeout")]
     Idle(Address),
-    #[error("the request's body is incomplete: {}", innermost(.0))]
+    #[error("the request's body is incomplete: {}", root_cause(.0))]
     RequestBody(BodyError),
     #[error("CONNECT is not supported; use -upstream for TCP")]
     Tunnel,
 }
 
-impl Failure {
+impl ForwardError {
     fn reset(&self) -> Option<h2::Reason> {
         match self {
             Self::Refused(_) => Some(h2::Reason::REFUSED_STREAM),
@@ -67,7 +67,7 @@ impl Failure {
 }
 
 /// hyper's own texts are general, such as "connection error".
-fn innermost(error: &BodyError) -> String {
+fn root_cause(error: &BodyError) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     causes.last().map(ToString::to_string).unwrap_or_default()
 }
@@ -95,7 +95,7 @@ impl TimeLimit {
     }
 
     /// Resolves when the time is up. An upload may take any time, as long as the instance takes what the client sends.
-    fn expiry(self, upload: Option<watch::Receiver<Awaited>>) -> impl Future<Output = ()> {
+    fn expiry(self, upload: Option<watch::Receiver<UploadWait>>) -> impl Future<Output = ()> {
         let spent = self.since.map_or(Duration::ZERO, |since| clock::now().since(since));
         async move {
             if self.length.is_zero() {
@@ -113,7 +113,7 @@ impl TimeLimit {
 
 /// The result of sending a request to one instance.
 struct Attempt {
-    result: Result<Response<Body>, Failure>,
+    result: Result<Response<Body>, ForwardError>,
     /// The request, if it has not left the proxy.
     unsent: Option<Box<Request<Body>>>,
     /// The connection had served other requests. The instance may have closed it for being idle.
@@ -134,20 +134,20 @@ pub(super) async fn forward(
     let is_short = body.size_hint().exact().is_some_and(|length| length <= super::body::BUFFER_MAX);
     let expectation = head.headers.remove(header::EXPECT).filter(|_| head.version == Version::HTTP_11 && !is_short);
     let upgrade = headers::prepare_request(&mut head, router.service());
-    let Plan { mut upstream, mut fallbacks, handling } = match router.route(&mut head) {
+    let Plan { mut upstream, mut fallbacks, forwarding } = match router.route(&mut head) {
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
     let upstream = &mut upstream;
-    let handling = handling.as_deref().unwrap_or(&PLAIN);
+    let forwarding = forwarding.as_deref().unwrap_or(&DEFAULT_POLICY);
     let body = Source { incoming: body, version: head.version };
-    if let Some(version) = handling.version {
+    if let Some(version) = forwarding.version {
         headers::convert_request(&mut head, version, router.service());
     }
     if let Some(client) = client.filter(|_| upstream.options.adds_forwarded_for) {
         headers::add_forwarded_for(&mut head.headers, client);
     }
-    let body = match handling.retries {
+    let body = match forwarding.retries {
         // The instance decides whether a large upload begins. Otherwise hyper sends the client its `100 Continue`.
         _ if expectation.is_some() && head.version == Version::HTTP_11 => {
             head.headers.extend(expectation.map(|value| (header::EXPECT, value)));
@@ -158,15 +158,15 @@ pub(super) async fn forward(
     };
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
-        _ if head.method == Method::CONNECT => Err(Failure::Tunnel),
+        _ if head.method == Method::CONNECT => Err(ForwardError::Tunnel),
         Ok(body) => {
-            balance(upstream, &mut fallbacks, handling, Box::new(Request::from_parts(head, body)), upgrade).await
+            balance(upstream, &mut fallbacks, forwarding, Box::new(Request::from_parts(head, body)), upgrade).await
         }
-        Err(error) => Err(Failure::RequestBody(error)),
+        Err(error) => Err(ForwardError::RequestBody(error)),
     };
     let is_unserved = match &result {
         Ok(response) => matches!(response.status().as_u16(), 502..=504),
-        Err(failure) => matches!(failure, Failure::Broken { .. } | Failure::Timeout { .. }),
+        Err(failure) => matches!(failure, ForwardError::Broken { .. } | ForwardError::Timeout { .. }),
     };
     if is_unserved && !fallbacks.is_empty() {
         upstream.count_unserved();
@@ -179,7 +179,7 @@ pub(super) async fn forward(
         }
         response
     });
-    handling.response_headers.iter().for_each(|changes| changes.apply(response.headers_mut()));
+    forwarding.response_headers.iter().for_each(|changes| changes.apply(response.headers_mut()));
     upstream.count(|counters| counters.record_response(response.status()));
     let was_received = is_complete || response.extensions().get::<CompleteUpload>().is_some();
     (response, was_received)
@@ -189,15 +189,15 @@ pub(super) async fn forward(
 async fn balance(
     upstream: &mut Arc<Upstream>,
     fallbacks: &mut Fallbacks,
-    handling: &Handling,
+    forwarding: &ForwardingPolicy,
     mut request: Box<Request<Body>>,
     mut upgrade: Option<OnUpgrade>,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, ForwardError> {
     let mut lease = upstream.pick()?;
     let mut tried = Vec::new();
     let mut attempts = 0;
     let mut sends = 0;
-    let limit = match handling.timeout {
+    let limit = match forwarding.timeout {
         Some(length) => TimeLimit { length, since: Some(clock::now()) },
         None if !upstream.options.limits_grpc
             && !request.body().is_complete()
@@ -207,7 +207,7 @@ async fn balance(
         }
         None => TimeLimit { length: upstream.options.response_timeout, since: None },
     };
-    let retries = handling.retries.as_ref();
+    let retries = forwarding.retries.as_ref();
     let sends_max = retries.map_or(SENDS_MAX, |retries| retries.count.saturating_add(1));
     loop {
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
@@ -217,8 +217,8 @@ async fn balance(
         let is_transient = match (&result, retries) {
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
             (Ok(response), None) => matches!(response.status().as_u16(), 502..=504),
-            (Err(Failure::Broken { .. }), _) => retries.is_none_or(|retries| retries.on_reset),
-            (Err(failure), _) => matches!(failure, Failure::Refused(_)),
+            (Err(ForwardError::Broken { .. }), _) => retries.is_none_or(|retries| retries.on_reset),
+            (Err(failure), _) => matches!(failure, ForwardError::Refused(_)),
         };
         let delivery = if unsent.is_some() { Delivery::NotSent } else { Delivery::Sent };
         sends += usize::from(delivery == Delivery::Sent);
@@ -245,7 +245,7 @@ async fn balance(
             tried = Vec::new();
             attempts = 0;
             match result {
-                Err(Failure::Connect(_)) => fallbacks.abandon(upstream),
+                Err(ForwardError::Connect(_)) => fallbacks.abandon(upstream),
                 _ if is_exhausted => fallbacks.advance(upstream),
                 _ => None,
             }
@@ -295,20 +295,20 @@ async fn attempt(
     let sent = tokio::select! {
         biased;
         result = sender.send(*request) => Ok(result),
-        () = expiry => Err(Failure::Timeout { address: lease.endpoint.address.clone(), limit }),
-        () = std::future::poll_fn(|context| IdleTimer::poll_expiry(&mut timer, context)) => Err(Failure::Idle(lease.endpoint.address.clone())),
+        () = expiry => Err(ForwardError::Timeout { address: lease.endpoint.address.clone(), limit }),
+        () = std::future::poll_fn(|context| IdleTimer::poll_expiry(&mut timer, context)) => Err(ForwardError::Idle(lease.endpoint.address.clone())),
     };
     let (error, unsent) = match sent {
         Ok(Ok(response)) => {
             let (mut head, body) = response.into_parts();
-            if lease.awaited() == Some(Awaited::Response) {
+            if lease.awaited() == Some(UploadWait::Response) {
                 head.extensions.insert(CompleteUpload);
             }
             let result = match Body::receive(Source { incoming: body, version: head.version }).await {
                 Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
                 Err(source) => {
                     lease.failed();
-                    Err(Failure::Broken { address: lease.endpoint.address.clone(), source })
+                    Err(ForwardError::Broken { address: lease.endpoint.address.clone(), source })
                 }
             };
             return Attempt { result, unsent: None, reused };
@@ -332,8 +332,11 @@ async fn attempt(
     } else {
         lease.failed();
     }
-    let failure =
-        if is_refused { Failure::Refused(address) } else { Failure::Broken { address, source: error.into() } };
+    let failure = if is_refused {
+        ForwardError::Refused(address)
+    } else {
+        ForwardError::Broken { address, source: error.into() }
+    };
     Attempt { result: Err(failure), unsent, reused }
 }
 

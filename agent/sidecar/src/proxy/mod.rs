@@ -20,12 +20,12 @@ mod tls;
 pub(crate) use connection::serve as serve_http;
 pub(crate) use delivery::has_undelivered_data;
 pub(crate) use endpoint::Endpoint;
-pub(crate) use exchange::Awaited;
-pub(crate) use router::{Handling, HeaderChanges, Plan, Rejection, Retries, Router};
+pub(crate) use exchange::UploadWait;
+pub(crate) use router::{ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router};
 pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;
 pub(crate) use threads::Workers;
-pub(crate) use tls::{Credentials, Identity, Material, Parameters, Peer};
+pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 
 use crate::error::Error;
 use crate::options::Options;
@@ -40,7 +40,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_runtime::net::listener::next_client;
-use router::Direct;
+use router::DirectRouter;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -68,7 +68,7 @@ pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
 pub(crate) struct Proxy {
     pub(crate) options: Options,
     /// The upstreams outside the mesh.
-    upstreams: Vec<Arc<Direct>>,
+    upstreams: Vec<Arc<DirectRouter>>,
     pub(crate) registry: Arc<Registry>,
     zone: OnceLock<String>,
     /// One for each upstream.
@@ -91,7 +91,7 @@ impl Proxy {
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
             let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings)));
-            upstreams.push(Arc::new(Direct(spec.by_datacenter().map(target).collect())));
+            upstreams.push(Arc::new(DirectRouter(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
         let registry = Arc::new(Registry::from_pointee(upstreams.iter().flat_map(|direct| direct.0.clone()).collect()));
@@ -138,7 +138,7 @@ impl Proxy {
                 BUFFERED_MAX,
             ));
         }
-        runtime.spawn(sweep(Arc::clone(&self.registry)));
+        runtime.spawn(close_idle_connections(Arc::clone(&self.registry)));
         if let Some(listener) = &self.metrics {
             runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry)));
         }
@@ -161,7 +161,12 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, workers: Arc<Workers>, buffered_max: usize) {
+async fn serve_upstream(
+    listener: Arc<TcpListener>,
+    direct: Arc<DirectRouter>,
+    workers: Arc<Workers>,
+    buffered_max: usize,
+) {
     let buffers = Arc::new(Semaphore::new(buffered_max));
     let Some(preferred) = direct.0.first() else { return };
     loop {
@@ -169,7 +174,7 @@ async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, workers
         preferred.count(|counters| counters.connections += 1);
         if preferred.spec.protocol == Protocol::Http {
             workers.spawn(client, |client| {
-                connection::serve(Stream::plain(client), Arc::<Direct>::clone(&direct), Arc::clone(&buffers))
+                connection::serve(Stream::plain(client), Arc::<DirectRouter>::clone(&direct), Arc::clone(&buffers))
             });
         } else if let Some((target, fallbacks)) = failover::choose(direct.0.iter()) {
             workers.spawn(client, |client| tcp::serve(Stream::plain(client), target, fallbacks));
@@ -177,7 +182,7 @@ async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, workers
     }
 }
 
-async fn sweep(registry: Arc<Registry>) {
+async fn close_idle_connections(registry: Arc<Registry>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         registry.load().iter().flat_map(|upstream| upstream.endpoints()).for_each(|endpoint| endpoint.close_idle());

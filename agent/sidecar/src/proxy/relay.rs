@@ -14,8 +14,8 @@ const CHUNK_SIZE: usize = 32 << 10;
 /// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end
 /// is passed on as a shutdown. The outcome is that of the instance, for the balancer.
 pub(super) async fn relay(
-    mut a: impl AsyncRead + AsyncWrite + Unpin,
-    mut b: impl AsyncRead + AsyncWrite + Unpin,
+    mut client: impl AsyncRead + AsyncWrite + Unpin,
+    mut instance: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
 ) -> Outcome {
     let mut forward = Direction::default();
@@ -24,8 +24,8 @@ pub(super) async fn relay(
     let mut outcome = None;
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
-        let client_failed = matches!(forward.poll(context, &mut a, &mut b), Poll::Ready(Err(_)));
-        let instance_failed = matches!(backward.poll(context, &mut b, &mut a), Poll::Ready(Err(_)));
+        let client_failed = matches!(forward.poll(context, &mut client, &mut instance), Poll::Ready(Err(_)));
+        let instance_failed = matches!(backward.poll(context, &mut instance, &mut client), Poll::Ready(Err(_)));
         let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
         if client_failed || forward.source_ended {
             outcome.get_or_insert(if is_unanswered { Outcome::Inconclusive } else { Outcome::Finished });

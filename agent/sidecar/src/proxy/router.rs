@@ -15,33 +15,33 @@ pub(crate) trait Router: Send + Sync {
 }
 
 /// Sends every request unchanged to an upstream, which has one target for each of its datacenters.
-pub(crate) struct Direct(pub(crate) Vec<Arc<Upstream>>);
+pub(crate) struct DirectRouter(pub(crate) Vec<Arc<Upstream>>);
 
-impl Router for Direct {
+impl Router for DirectRouter {
     fn service(&self) -> &str {
         self.0.first().map_or("", |target| &target.spec.service)
     }
 
     fn route(&self, _: &mut request::Parts) -> Result<Plan, Rejection> {
-        Plan::among(self.0.iter(), None)
+        Plan::with_targets(self.0.iter(), None)
     }
 }
 
 pub(crate) struct Plan {
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) fallbacks: Fallbacks,
-    pub(crate) handling: Option<Arc<Handling>>,
+    pub(crate) forwarding: Option<Arc<ForwardingPolicy>>,
 }
 
 impl Plan {
     /// `targets` are in order of preference.
-    pub(crate) fn among<'a>(
+    pub(crate) fn with_targets<'a>(
         targets: impl Iterator<Item = &'a Arc<Upstream>>,
-        handling: Option<Arc<Handling>>,
+        forwarding: Option<Arc<ForwardingPolicy>>,
     ) -> Result<Self, Rejection> {
         let none = || Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "the route has no target");
         let (upstream, fallbacks) = failover::choose(targets).ok_or_else(none)?;
-        Ok(Self { upstream, fallbacks, handling })
+        Ok(Self { upstream, fallbacks, forwarding })
     }
 }
 
@@ -61,29 +61,29 @@ impl Rejection {
 
 /// How a request is forwarded, where that differs from a plain upstream.
 #[derive(Clone, Debug)]
-pub(crate) struct Handling {
+pub(crate) struct ForwardingPolicy {
     /// `None` for the client's major version.
     pub(crate) version: Option<Version>,
     /// For all attempts together; zero for no limit.
     pub(crate) timeout: Option<Duration>,
-    pub(crate) retries: Option<Retries>,
+    pub(crate) retries: Option<RetryPolicy>,
     pub(crate) response_headers: Vec<HeaderChanges>,
 }
 
-impl Handling {
+impl ForwardingPolicy {
     pub(crate) const DEFAULT: Self = Self { version: None, timeout: None, retries: None, response_headers: Vec::new() };
 }
 
 /// When a request of any method is sent again. One that no instance has processed always is.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Retries {
+pub(crate) struct RetryPolicy {
     pub(crate) count: usize,
     pub(crate) on_reset: bool,
     pub(crate) statuses: Vec<u16>,
     pub(crate) grpc_statuses: Vec<&'static str>,
 }
 
-impl Retries {
+impl RetryPolicy {
     pub(super) fn covers(&self, status: StatusCode, headers: &HeaderMap) -> bool {
         self.statuses.contains(&status.as_u16())
             || headers.get("grpc-status").is_some_and(|status| self.grpc_statuses.iter().any(|code| status == code))

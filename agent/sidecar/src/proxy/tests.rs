@@ -93,7 +93,12 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     let (listener, listen) = loopback();
     let upstream = upstream(protocol, listen, instances);
     // No connection may stay with hyper; the tests of the whole binary cover those that do.
-    tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(vec![Arc::clone(&upstream)])), Arc::default(), 0));
+    tokio::spawn(serve_upstream(
+        Arc::new(listener),
+        Arc::new(DirectRouter(vec![Arc::clone(&upstream)])),
+        Arc::default(),
+        0,
+    ));
     (listen, upstream)
 }
 
@@ -181,7 +186,7 @@ async fn a_503_of_the_last_instance_is_repeated_at_the_failover_target_if_it_can
         let (remote, requests) = scripted(&[OK]);
         let (listener, listen) = loopback();
         let targets = [local, remote].map(|instance| upstream(Protocol::Http, listen, &[instance]));
-        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(targets.into())), Arc::default(), 0));
+        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(DirectRouter(targets.into())), Arc::default(), 0));
         let response = exchange(&mut TcpStream::connect(listen).await.unwrap(), request).await;
         assert_eq!((&response[9..12], requests.lock().unwrap().len()), (status, repeats), "{request}");
     }

@@ -86,7 +86,7 @@ impl Parameters {
 
 /// Everything that TLS depends on. Certificates and the key are in PEM.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Material {
+pub(crate) struct TlsMaterial {
     pub(crate) trust_domain: String,
     pub(crate) roots: String,
     /// The leaf, followed by its intermediates.
@@ -97,7 +97,7 @@ pub(crate) struct Material {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MaterialError {
+pub(crate) enum TlsMaterialError {
     #[error("the private key of the service's certificate is unusable: {0}")]
     Key(#[from] KeyError),
     #[error("the service's certificate is unusable: {0}")]
@@ -118,7 +118,7 @@ pub(crate) struct Credentials(ArcSwapOption<Configs>);
 
 impl Credentials {
     /// Sessions are never resumed, so that every connection is verified against the current roots.
-    pub(crate) fn update(&self, material: &Material) -> Result<(), MaterialError> {
+    pub(crate) fn update(&self, material: &TlsMaterial) -> Result<(), TlsMaterialError> {
         let store = TrustStore::new(&certificates(material.roots.as_bytes()));
         let leaf = PrivateKey::from_pem(&material.key)?.certified(certificates(material.chain.as_bytes()))?;
         let leaf = Arc::new(SingleCertAndKey::from(leaf));

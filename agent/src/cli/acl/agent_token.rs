@@ -1,7 +1,7 @@
 //! `acl set-agent-token`: replaces one of the agent's own tokens.
 
 use crate::cli::client;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::json;
 
@@ -16,9 +16,9 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let usage = |text: &str| Failure::Usage(text.to_owned());
-    let (kind, secret) = match super::words(matches, "words").as_slice() {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let usage = |text: &str| CommandError::Usage(text.to_owned());
+    let (kind, secret) = match super::flag_values(matches, "words").as_slice() {
         [] => return Err(usage("Error! Missing TYPE and TOKEN arguments")),
         [_] => return Err(usage("Error! Missing TOKEN argument")),
         [kind, secret] => (kind.clone(), secret.clone()),
@@ -33,9 +33,9 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         return Err(usage("Unknown token type"));
     }
     let body = json!({ "Token": secret }).to_string().into_bytes();
-    world
+    environment
         .client(matches)?
-        .expect(reqwest::Method::PUT, &format!("/v1/agent/token/{path}"), &[], body)
-        .map_err(Failure::doing(format!("Failed to set ACL token {kind:?}")))?;
+        .send_ok(reqwest::Method::PUT, &format!("/v1/agent/token/{path}"), &[], body)
+        .map_err(CommandError::context(format!("Failed to set ACL token {kind:?}")))?;
     Ok(Output::line(format_args!("ACL token {kind:?} set successfully")))
 }

@@ -1,11 +1,11 @@
 //! `acl auth-method`: manages the methods that verify logins.
 
 use super::objects::AuthMethod;
-use super::show::{self, Show};
-use super::{delete as delete_row, is_on, put, required, text, word};
+use super::show::{self, Printer};
+use super::{delete as delete_row, flag_value, is_on, put, required, text};
 use crate::cli::client::{self, escape};
 use crate::cli::data;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde_json::Value;
@@ -44,13 +44,13 @@ fn name() -> Arg {
 }
 
 /// The old configuration with the `-kubernetes-…` flags applied. Without an old one, all are required.
-fn kubernetes_config(matches: &ArgMatches, old: Option<&Value>) -> Result<Value, Failure> {
+fn kubernetes_config(matches: &ArgMatches, old: Option<&Value>) -> Result<Value, CommandError> {
     let mut config = old.and_then(Value::as_object).cloned().unwrap_or_default();
     for (flag, field) in KUBERNETES_FLAGS {
-        let given = if old.is_some() { word(matches, flag) } else { Some(required(matches, flag)?) };
+        let given = if old.is_some() { flag_value(matches, flag) } else { Some(required(matches, flag)?) };
         if let Some(given) = given {
             let text = data::text_given(&given)
-                .map_err(|unread| Failure::Usage(format!("Invalid '-{flag}' value: {unread}")))?;
+                .map_err(|error| CommandError::Usage(format!("Invalid '-{flag}' value: {error}")))?;
             config.retain(|name, _| !name.eq_ignore_ascii_case(field));
             config.insert(field.to_owned(), text.into());
         }
@@ -58,8 +58,8 @@ fn kubernetes_config(matches: &ArgMatches, old: Option<&Value>) -> Result<Value,
     Ok(config.into())
 }
 
-fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Failure> {
-    let Some(word) = word(matches, "config") else {
+fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, CommandError> {
+    let Some(word) = flag_value(matches, "config") else {
         let is_kubernetes = old.kind == "kubernetes";
         return if is_kubernetes {
             kubernetes_config(matches, old.config.as_ref()).map(Some)
@@ -67,25 +67,25 @@ fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Failu
             Ok(old.config.clone())
         };
     };
-    if KUBERNETES_FLAGS.iter().any(|(flag, _)| super::word(matches, flag).is_some()) {
-        return Err(Failure::Usage("Cannot use command line arguments with '-config' flags".to_owned()));
+    if KUBERNETES_FLAGS.iter().any(|(flag, _)| super::flag_value(matches, flag).is_some()) {
+        return Err(CommandError::Usage("Cannot use command line arguments with '-config' flags".to_owned()));
     }
-    let text =
-        data::text_given(&word).map_err(|unread| Failure::Usage(format!("Error loading configuration: {unread}")))?;
+    let text = data::text_given(&word)
+        .map_err(|error| CommandError::Usage(format!("Error loading configuration: {error}")))?;
     serde_json::from_str(&text)
         .map(Some)
-        .map_err(|error| Failure::Usage(format!("Error parsing JSON for auth method config: {error}")))
+        .map_err(|error| CommandError::Usage(format!("Error parsing JSON for auth method config: {error}")))
 }
 
 /// `old` with the flags applied.
-fn given(matches: &ArgMatches, old: AuthMethod) -> Result<AuthMethod, Failure> {
-    let over = |flag, old| word(matches, flag).unwrap_or(old);
+fn apply_flags(matches: &ArgMatches, old: AuthMethod) -> Result<AuthMethod, CommandError> {
+    let flag_or = |flag, old| flag_value(matches, flag).unwrap_or(old);
     Ok(AuthMethod {
         config: config(matches, &old)?,
-        display_name: over("display-name", old.display_name),
-        description: over("description", old.description),
-        max_token_ttl: over("max-token-ttl", old.max_token_ttl),
-        token_locality: over("token-locality", old.token_locality),
+        display_name: flag_or("display-name", old.display_name),
+        description: flag_or("description", old.description),
+        max_token_ttl: flag_or("max-token-ttl", old.max_token_ttl),
+        token_locality: flag_or("token-locality", old.token_locality),
         ..old
     })
 }
@@ -95,31 +95,31 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     client::server_options(command.args(flags).args(content_flags()).args(show::flags()))
 }
 
-pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let kind = required(matches, "type")?;
-    let method = given(matches, AuthMethod { name: required(matches, "name")?, kind, ..AuthMethod::default() })?;
-    let made: AuthMethod = put(&world.client(matches)?, METHOD, &method, "Failed to create new auth method")?;
-    Ok(show.output(&made))
+    let method = apply_flags(matches, AuthMethod { name: required(matches, "name")?, kind, ..AuthMethod::default() })?;
+    let stored: AuthMethod = put(&environment.client(matches)?, METHOD, &method, "Failed to create new auth method")?;
+    Ok(show.output(&stored))
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
     client::server_options(command.arg(name()).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let name = word(matches, "name").ok_or_else(unnamed)?;
-    let found: Option<AuthMethod> = world
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let name = flag_value(matches, "name").ok_or_else(unnamed)?;
+    let found: Option<AuthMethod> = environment
         .client(matches)?
         .find(&path(&name), &[])
-        .map_err(Failure::doing(format!("Error reading auth method {name:?}")))?;
-    let found = found.ok_or_else(|| Failure::Refused(format!("Auth method not found with name {name:?}")))?;
+        .map_err(CommandError::context(format!("Error reading auth method {name:?}")))?;
+    let found = found.ok_or_else(|| CommandError::Refused(format!("Auth method not found with name {name:?}")))?;
     Ok(show.output(&found))
 }
 
-fn unnamed() -> Failure {
-    Failure::Usage("Must specify the -name parameter".to_owned())
+fn unnamed() -> CommandError {
+    CommandError::Usage("Must specify the -name parameter".to_owned())
 }
 
 pub(crate) fn update_arguments(command: Command) -> Command {
@@ -127,31 +127,31 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(command.arg(name()).args(content_flags()).arg(no_merge).args(show::flags()))
 }
 
-pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let name = word(matches, "name").ok_or_else(unnamed)?;
-    let client = world.client(matches)?;
-    let doing = format!("Error updating auth method {name:?}");
-    let old: Option<AuthMethod> = client.find(&path(&name), &[]).map_err(Failure::doing(doing.clone()))?;
-    let old = old.ok_or_else(|| Failure::Refused(format!("Auth method not found with name {name:?}")))?;
-    let kept = if is_on(matches, "no-merge") {
+pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let name = flag_value(matches, "name").ok_or_else(unnamed)?;
+    let client = environment.client(matches)?;
+    let context = format!("Error updating auth method {name:?}");
+    let old: Option<AuthMethod> = client.find(&path(&name), &[]).map_err(CommandError::context(context.clone()))?;
+    let old = old.ok_or_else(|| CommandError::Refused(format!("Auth method not found with name {name:?}")))?;
+    let base = if is_on(matches, "no-merge") {
         AuthMethod { name: old.name, kind: old.kind, ..AuthMethod::default() }
     } else {
         old
     };
-    let made: AuthMethod = put(&client, &path(&name), &given(matches, kept)?, doing)?;
-    Ok(show.output(&made))
+    let stored: AuthMethod = put(&client, &path(&name), &apply_flags(matches, base)?, context)?;
+    Ok(show.output(&stored))
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<AuthMethod>>(matches, world, "/v1/acl/auth-methods", &[], "auth method list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    show::list::<Vec<AuthMethod>>(matches, environment, "/v1/acl/auth-methods", &[], "auth method list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
     client::server_options(command.arg(name()))
 }
 
-pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let name = word(matches, "name").ok_or_else(unnamed)?;
-    delete_row(&world.client(matches)?, &path(&name), "auth method", &name)
+pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let name = flag_value(matches, "name").ok_or_else(unnamed)?;
+    delete_row(&environment.client(matches)?, &path(&name), "auth method", &name)
 }

@@ -1,10 +1,10 @@
 //! `acl binding-rule`: manages the rules that grant permissions to logins.
 
 use super::objects::{BindingRule, Variables};
-use super::show::{self, Show};
-use super::{delete as delete_row, is_on, put, required, text, whole_id, word};
+use super::show::{self, Printer};
+use super::{delete as delete_row, flag_value, is_on, put, required, resolve_id, text};
 use crate::cli::client::{self, Client};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 
@@ -20,34 +20,34 @@ fn content_flags() -> [Arg; 5] {
     ]
 }
 
-fn variables(matches: &ArgMatches) -> Result<Option<Variables>, Failure> {
-    let Some(text) = word(matches, "bind-vars") else { return Ok(None) };
+fn variables(matches: &ArgMatches) -> Result<Option<Variables>, CommandError> {
+    let Some(text) = flag_value(matches, "bind-vars") else { return Ok(None) };
     match text.split_once('=') {
         Some((key, name)) if key.eq_ignore_ascii_case("name") => Ok(Some(Variables { name: name.to_owned() })),
-        _ => Err(Failure::Usage(format!("-bind-vars={text}: write name=VALUE"))),
+        _ => Err(CommandError::Usage(format!("-bind-vars={text}: write name=VALUE"))),
     }
 }
 
 /// `old` with the flags applied.
-fn given(matches: &ArgMatches, old: BindingRule) -> Result<BindingRule, Failure> {
-    let over = |flag, old| word(matches, flag).unwrap_or(old);
+fn apply_flags(matches: &ArgMatches, old: BindingRule) -> Result<BindingRule, CommandError> {
+    let flag_or = |flag, old| flag_value(matches, flag).unwrap_or(old);
     Ok(BindingRule {
-        description: over("description", old.description),
-        selector: over("selector", old.selector),
-        bind_type: over("bind-type", old.bind_type),
-        bind_name: over("bind-name", old.bind_name),
+        description: flag_or("description", old.description),
+        selector: flag_or("selector", old.selector),
+        bind_type: flag_or("bind-type", old.bind_type),
+        bind_name: flag_or("bind-name", old.bind_name),
         bind_vars: variables(matches)?.or(old.bind_vars),
         ..old
     })
 }
 
-fn by_id(client: &Client, matches: &ArgMatches) -> Result<String, Failure> {
+fn by_id(client: &Client, matches: &ArgMatches) -> Result<String, CommandError> {
     let start = id(matches)?;
-    whole_id(client, "/v1/acl/binding-rules", "ID", "binding rule", &start)
+    resolve_id(client, "/v1/acl/binding-rules", "ID", "binding rule", &start)
 }
 
-fn id(matches: &ArgMatches) -> Result<String, Failure> {
-    word(matches, "id").ok_or_else(|| Failure::Usage("Must specify the -id parameter.".to_owned()))
+fn id(matches: &ArgMatches) -> Result<String, CommandError> {
+    flag_value(matches, "id").ok_or_else(|| CommandError::Usage("Must specify the -id parameter.".to_owned()))
 }
 
 fn id_flag() -> Arg {
@@ -59,26 +59,27 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     client::server_options(command.arg(method).args(content_flags()).args(show::flags()))
 }
 
-pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let auth_method = required(matches, "method")?;
     required(matches, "bind-name")?;
-    let rule = given(matches, BindingRule { auth_method, bind_type: "service".to_owned(), ..BindingRule::default() })?;
-    let made: BindingRule = put(&world.client(matches)?, RULE, &rule, "Failed to create new binding rule")?;
-    Ok(show.output(&made))
+    let rule =
+        apply_flags(matches, BindingRule { auth_method, bind_type: "service".to_owned(), ..BindingRule::default() })?;
+    let stored: BindingRule = put(&environment.client(matches)?, RULE, &rule, "Failed to create new binding rule")?;
+    Ok(show.output(&stored))
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
     client::server_options(command.arg(id_flag()).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     id(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let id = by_id(&client, matches)?;
-    let doing = Failure::doing(format!("Error reading binding rule {id:?}"));
-    let found: BindingRule = client.get(&format!("{RULE}/{id}"), &[]).map_err(doing)?;
+    let context = CommandError::context(format!("Error reading binding rule {id:?}"));
+    let found: BindingRule = client.get(&format!("{RULE}/{id}"), &[]).map_err(context)?;
     Ok(show.output(&found))
 }
 
@@ -87,21 +88,21 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(command.arg(id_flag()).args(content_flags()).arg(no_merge).args(show::flags()))
 }
 
-pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     id(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let id = by_id(&client, matches)?;
     let path = format!("{RULE}/{id}");
-    let doing = format!("Error updating binding rule {id:?}");
-    let old: BindingRule = client.get(&path, &[]).map_err(Failure::doing(doing.clone()))?;
-    let kept = if is_on(matches, "no-merge") {
+    let context = format!("Error updating binding rule {id:?}");
+    let old: BindingRule = client.get(&path, &[]).map_err(CommandError::context(context.clone()))?;
+    let base = if is_on(matches, "no-merge") {
         BindingRule { id: old.id, auth_method: old.auth_method, bind_type: old.bind_type, ..BindingRule::default() }
     } else {
         old
     };
-    let made: BindingRule = put(&client, &path, &given(matches, kept)?, doing)?;
-    Ok(show.output(&made))
+    let stored: BindingRule = put(&client, &path, &apply_flags(matches, base)?, context)?;
+    Ok(show.output(&stored))
 }
 
 pub(crate) fn list_arguments(command: Command) -> Command {
@@ -109,18 +110,19 @@ pub(crate) fn list_arguments(command: Command) -> Command {
     show::list_arguments(command.arg(method))
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let query: Vec<(&str, String)> = word(matches, "method").map(|name| ("authmethod", name)).into_iter().collect();
-    show::list::<Vec<BindingRule>>(matches, world, "/v1/acl/binding-rules", &query, "binding rule list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let query: Vec<(&str, String)> =
+        flag_value(matches, "method").map(|name| ("authmethod", name)).into_iter().collect();
+    show::list::<Vec<BindingRule>>(matches, environment, "/v1/acl/binding-rules", &query, "binding rule list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
     client::server_options(command.arg(id_flag()))
 }
 
-pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     id(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let id = by_id(&client, matches)?;
     delete_row(&client, &format!("{RULE}/{id}"), "binding rule", &id)
 }

@@ -2,10 +2,10 @@
 
 use super::objects::Token;
 use super::put;
-use super::show::{self, Show};
+use super::show::{self, Printer};
 use crate::cli::client;
 use crate::cli::data;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
@@ -14,16 +14,16 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args(show::flags()).arg(file))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let body = match matches.get_one::<String>("file") {
         None => json!({}),
         Some(path) => {
             let secret = data::text_in_file(path)
-                .map_err(|unread| Failure::Usage(format!("Error reading provided token: {unread}")))?;
+                .map_err(|error| CommandError::Usage(format!("Error reading provided token: {error}")))?;
             json!({ "BootstrapSecret": secret.trim() })
         }
     };
-    let made: Token = put(&world.client(matches)?, "/v1/acl/bootstrap", &body, "Failed ACL bootstrapping")?;
-    Ok(show.output(&made))
+    let stored: Token = put(&environment.client(matches)?, "/v1/acl/bootstrap", &body, "Failed ACL bootstrapping")?;
+    Ok(show.output(&stored))
 }

@@ -1,9 +1,9 @@
 //! The flags for the policies, roles and identities that a token or a role grants.
 
 use super::objects::{Grants, Link, NodeIdentity, Role, ServiceIdentity, TemplatedPolicy, Token, Variables};
-use super::{is_on, templates, texts, whole_id, words};
+use super::{flag_values, is_on, resolve_id, templates, texts};
 use crate::cli::client::Client;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
 use lictor_config::flags::switch;
 
@@ -65,23 +65,24 @@ pub(super) fn merging_flags() -> [Arg; 4] {
 }
 
 /// Reads the flags whose names have this prefix.
-pub(super) fn read(matches: &ArgMatches, begin: &str) -> Result<Grants, Failure> {
-    let all = |flag: &str| words(matches, &format!("{begin}{flag}"));
+pub(super) fn read(matches: &ArgMatches, prefix: &str) -> Result<Grants, CommandError> {
+    let all = |flag: &str| flag_values(matches, &format!("{prefix}{flag}"));
     let links = |ids: &str, names: &str| {
         let ids = all(ids).into_iter().map(|id| Link { id, ..Link::default() });
         ids.chain(all(names).into_iter().map(|name| Link { name, ..Link::default() })).collect()
     };
-    let malformed = |flag: &str, text: &str| Failure::Usage(format!("Malformed -{begin}{flag} argument: {text:?}"));
+    let malformed =
+        |flag: &str, text: &str| CommandError::Usage(format!("Malformed -{prefix}{flag} argument: {text:?}"));
     let service = |text: String| match text.split(':').collect::<Vec<_>>()[..] {
         [name] => Ok(ServiceIdentity { service_name: name.to_owned(), datacenters: Vec::new() }),
-        [name, places] => Ok(ServiceIdentity {
+        [name, datacenters] => Ok(ServiceIdentity {
             service_name: name.to_owned(),
-            datacenters: places.split(',').map(str::to_owned).collect(),
+            datacenters: datacenters.split(',').map(str::to_owned).collect(),
         }),
         _ => Err(malformed("service-identity", &text)),
     };
     let node = |text: String| match text.split_once(':') {
-        Some((name, place)) => Ok(NodeIdentity { node_name: name.to_owned(), datacenter: place.to_owned() }),
+        Some((name, datacenter)) => Ok(NodeIdentity { node_name: name.to_owned(), datacenter: datacenter.to_owned() }),
         None => Err(malformed("node-identity", &text)),
     };
     Ok(Grants {
@@ -89,14 +90,14 @@ pub(super) fn read(matches: &ArgMatches, begin: &str) -> Result<Grants, Failure>
         roles: links("role-id", "role-name"),
         service_identities: all("service-identity").into_iter().map(service).collect::<Result<_, _>>()?,
         node_identities: all("node-identity").into_iter().map(node).collect::<Result<_, _>>()?,
-        templated_policies: templated(matches, begin)?,
+        templated_policies: templated(matches, prefix)?,
     })
 }
 
 /// The templates that a flag names, filled in by `-var`.
-pub(super) fn named_templates(matches: &ArgMatches, flag: &str) -> Result<Vec<TemplatedPolicy>, Failure> {
+pub(super) fn named_templates(matches: &ArgMatches, flag: &str) -> Result<Vec<TemplatedPolicy>, CommandError> {
     let template_variables = variables(matches)?;
-    let names = words(matches, flag).into_iter();
+    let names = flag_values(matches, flag).into_iter();
     let named = |template_name| TemplatedPolicy {
         template_name,
         template_variables: template_variables.clone(),
@@ -106,35 +107,35 @@ pub(super) fn named_templates(matches: &ArgMatches, flag: &str) -> Result<Vec<Te
 }
 
 /// The templates that the flags with this prefix name, directly or in files.
-fn templated(matches: &ArgMatches, begin: &str) -> Result<Vec<TemplatedPolicy>, Failure> {
-    let mut found = named_templates(matches, &format!("{begin}templated-policy"))?;
-    for path in words(matches, &format!("{begin}templated-policy-file")) {
+fn templated(matches: &ArgMatches, prefix: &str) -> Result<Vec<TemplatedPolicy>, CommandError> {
+    let mut found = named_templates(matches, &format!("{prefix}templated-policy"))?;
+    for path in flag_values(matches, &format!("{prefix}templated-policy-file")) {
         found.extend(templates::in_file(&path)?);
     }
     Ok(found)
 }
 
 /// Expands id prefixes to full ids.
-pub(super) fn complete(client: &Client, grants: &mut Grants) -> Result<(), Failure> {
+pub(super) fn complete(client: &Client, grants: &mut Grants) -> Result<(), CommandError> {
     let kinds = [(&mut grants.policies, "/v1/acl/policies", "policy"), (&mut grants.roles, "/v1/acl/roles", "role")];
     for (links, list, kind) in kinds {
         for link in links.iter_mut().filter(|link| !link.id.is_empty()) {
-            link.id = whole_id(client, list, "ID", kind, &link.id)?;
+            link.id = resolve_id(client, list, "ID", kind, &link.id)?;
         }
     }
     Ok(())
 }
 
 /// Reads `-var`. The only variable of any template is `name`.
-fn variables(matches: &ArgMatches) -> Result<Option<Variables>, Failure> {
+fn variables(matches: &ArgMatches) -> Result<Option<Variables>, CommandError> {
     let mut found = None;
-    for text in words(matches, "var") {
+    for text in flag_values(matches, "var") {
         match text.split_once(':') {
             Some((key, name)) if key.eq_ignore_ascii_case("name") => found = Some(Variables { name: name.to_owned() }),
             Some((key, _)) => {
-                return Err(Failure::Usage(format!("-var={text}: there is no variable {key:?}, only name")));
+                return Err(CommandError::Usage(format!("-var={text}: there is no variable {key:?}, only name")));
             }
-            None => return Err(Failure::Usage(format!("-var={text}: write name:VALUE"))),
+            None => return Err(CommandError::Usage(format!("-var={text}: write name:VALUE"))),
         }
     }
     Ok(found)
@@ -157,7 +158,7 @@ fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
 
 /// Applies the flags to a token's grants. As in Consul, policies, roles and templates stay if none are named;
 /// identities do not.
-pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), CommandError> {
     let mut set = read(matches, "")?;
     let mut added = read(matches, "append-")?;
     complete(client, &mut set)?;
@@ -185,15 +186,15 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
 }
 
 /// With `keep_by_default`, the existing items stay if neither `set` nor `added` has any.
-fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>, stays: bool) {
-    if !set.is_empty() || (added.is_empty() && !stays) {
+fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>, keep_by_default: bool) {
+    if !set.is_empty() || (added.is_empty() && !keep_by_default) {
         *all = set;
     }
     add(all, added);
 }
 
 /// Applies the flags to a role's grants. They are added, or with `-no-merge` replace the existing ones.
-pub(super) fn update_role(client: &Client, role: &mut Role, matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn update_role(client: &Client, role: &mut Role, matches: &ArgMatches) -> Result<(), CommandError> {
     let mut named = read(matches, "")?;
     complete(client, &mut named)?;
     if is_on(matches, "no-merge") {
@@ -215,10 +216,10 @@ mod tests {
 
     #[test]
     fn what_is_named_replaces_and_what_is_appended_adds() {
-        let check = |set: &[u8], added: &[u8], stays, expected: &[u8]| {
+        let check = |set: &[u8], added: &[u8], keep_by_default, expected: &[u8]| {
             let mut all = vec![1, 2];
-            replace(&mut all, set.to_vec(), added.to_vec(), stays);
-            assert_eq!(all, expected, "{set:?} {added:?} {stays}");
+            replace(&mut all, set.to_vec(), added.to_vec(), keep_by_default);
+            assert_eq!(all, expected, "{set:?} {added:?} {keep_by_default}");
         };
         check(&[], &[], true, &[1, 2]);
         check(&[], &[], false, &[]);

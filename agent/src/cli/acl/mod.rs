@@ -17,9 +17,9 @@ pub(crate) mod why;
 pub(super) use objects::Token;
 
 use super::Verb;
-use super::args::{is_on, required, text, texts, word, words};
+use super::args::{flag_value, flag_values, is_on, required, text, texts};
 use super::client::{Client, ClientError};
-use super::verb::{Failure, Output};
+use super::verb::{CommandError, Output};
 use clap::Arg;
 use lictor_catalog::model::{self, AclPolicy};
 use serde::Serialize;
@@ -114,10 +114,10 @@ pub(super) const VERBS: &[Verb] = &[
 ];
 
 /// Length of a full id, which is a UUID.
-const ID: usize = 36;
+const ID_LENGTH: usize = 36;
 
 /// The flags that name a policy or a role.
-fn by_flags() -> [Arg; 2] {
+fn selector_flags() -> [Arg; 2] {
     [text("id", "ID", "Its id, or the beginning of it"), text("name", "NAME", "Its name")]
 }
 
@@ -129,22 +129,22 @@ pub(super) fn send<T: Serialize, U: DeserializeOwned>(
     value: &T,
 ) -> Result<U, ClientError> {
     let body = serde_json::to_vec(value).expect("a value with text for keys, in memory");
-    client.parse(&client.expect(method, path, &[], body)?)
+    client.parse(&client.send_ok(method, path, &[], body)?)
 }
 
 fn put<T: Serialize, U: DeserializeOwned>(
     client: &Client,
     path: &str,
     value: &T,
-    doing: impl Into<String>,
-) -> Result<U, Failure> {
-    send(client, reqwest::Method::PUT, path, value).map_err(Failure::doing(doing))
+    context: impl Into<String>,
+) -> Result<U, CommandError> {
+    send(client, reqwest::Method::PUT, path, value).map_err(CommandError::context(context))
 }
 
 /// The full id of the built-in row called `start`, or of the only row whose id has that prefix. `list` is the path that
 /// lists the rows, and `field` the key of their ids.
-fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -> Result<String, Failure> {
-    if start.len() == ID {
+fn resolve_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -> Result<String, CommandError> {
+    if start.len() == ID_LENGTH {
         return Ok(start.to_owned());
     }
     let built_in = match (kind, start) {
@@ -156,24 +156,24 @@ fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -
     if let Some(id) = built_in {
         return Ok(id.to_string());
     }
-    let doing = format!("Error determining {kind} ID");
-    let rows: Vec<Map<String, Value>> = client.get(list, &[]).map_err(Failure::doing(doing.clone()))?;
+    let context = format!("Error determining {kind} ID");
+    let rows: Vec<Map<String, Value>> = client.get(list, &[]).map_err(CommandError::context(context.clone()))?;
     let ids = rows
         .iter()
         .filter_map(|row| row.get(field)?.as_str())
         .filter(|id| id.to_lowercase().starts_with(&start.to_lowercase()));
     match ids.collect::<Vec<_>>()[..] {
         [id] => Ok(id.to_owned()),
-        [] => Err(Failure::Refused(format!("{doing}: No such {kind} ID with prefix: {start}"))),
-        _ => Err(Failure::Refused(format!("{doing}: several {kind} IDs begin with {start}; give more of it"))),
+        [] => Err(CommandError::Refused(format!("{context}: No such {kind} ID with prefix: {start}"))),
+        _ => Err(CommandError::Refused(format!("{context}: several {kind} IDs begin with {start}; give more of it"))),
     }
 }
 
 /// Deletes a row. Messages call it by its `kind` and `name`.
-fn delete(client: &Client, path: &str, what: &str, shown: &str) -> Result<Output, Failure> {
-    let deleted = client.expect(reqwest::Method::DELETE, path, &[], Vec::new());
-    deleted.map_err(Failure::doing(format!("Error deleting {what} {shown:?}")))?;
-    let mut begin = what.to_owned();
-    begin[..1].make_ascii_uppercase();
-    Ok(Output::line(format_args!("{begin} {shown:?} deleted successfully")))
+fn delete(client: &Client, path: &str, kind: &str, name: &str) -> Result<Output, CommandError> {
+    let deleted = client.send_ok(reqwest::Method::DELETE, path, &[], Vec::new());
+    deleted.map_err(CommandError::context(format!("Error deleting {kind} {name:?}")))?;
+    let mut capitalized = kind.to_owned();
+    capitalized[..1].make_ascii_uppercase();
+    Ok(Output::line(format_args!("{capitalized} {name:?} deleted successfully")))
 }

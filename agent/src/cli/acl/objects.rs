@@ -1,6 +1,6 @@
 //! The ACL objects of the HTTP API. Fields are in the order in which Consul's command line prints them.
 
-use super::show::{Lines, Shown, printable};
+use super::show::{Lines, Printable, printable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ impl Policy {
     }
 }
 
-impl Shown for Policy {
+impl Printable for Policy {
     fn text(&self, meta: bool) -> String {
         let rules = printable(self.rules.as_deref().unwrap_or_default());
         let head = Lines::new("", 14).line("ID", &self.id).line("Name", &self.name);
@@ -40,7 +40,7 @@ impl Shown for Policy {
     }
 
     fn entry(&self, meta: bool) -> String {
-        self.lines(Lines::new("   ", 14).under(&self.name).line("ID", &self.id), meta).end()
+        self.lines(Lines::new("   ", 14).heading(&self.name).line("ID", &self.id), meta).end()
     }
 }
 
@@ -103,21 +103,23 @@ pub(super) struct Grants {
 }
 
 /// Formats the datacenters in which a grant applies.
-fn places(datacenters: &[String]) -> String {
+fn format_datacenters(datacenters: &[String]) -> String {
     if datacenters.is_empty() { "all".to_owned() } else { datacenters.join(", ") }
 }
 
 impl Grants {
     fn text(&self, indent: &str) -> String {
         let link = |link: &Link| format!("{} - {}", link.id, link.name);
-        let service = |of: &ServiceIdentity| format!("{} (Datacenters: {})", of.service_name, places(&of.datacenters));
+        let service = |of: &ServiceIdentity| {
+            format!("{} (Datacenters: {})", of.service_name, format_datacenters(&of.datacenters))
+        };
         let node = |of: &NodeIdentity| format!("{} (Datacenter: {})", of.node_name, of.datacenter);
         let template = |of: &TemplatedPolicy| {
             let name =
                 of.template_variables.as_ref().map(|variables| format!("\n{indent}      Name: {}", variables.name));
             let name = name.unwrap_or_default();
-            let places = places(&of.datacenters);
-            format!("{}{name}\n{indent}      Datacenters: {places}", of.template_name)
+            let datacenters = format_datacenters(&of.datacenters);
+            format!("{}{name}\n{indent}      Datacenters: {datacenters}", of.template_name)
         };
         let parts: [(&str, Vec<String>); 5] = [
             ("Policies", self.policies.iter().map(link).collect()),
@@ -155,14 +157,14 @@ impl Role {
     }
 }
 
-impl Shown for Role {
+impl Printable for Role {
     fn text(&self, meta: bool) -> String {
         let head = Lines::new("", 14).line("ID", &self.id).line("Name", &self.name);
         self.lines(head, meta).then(&self.grants.text("")).end()
     }
 
     fn entry(&self, meta: bool) -> String {
-        let head = Lines::new("   ", 14).under(&self.name).line("ID", &self.id);
+        let head = Lines::new("   ", 14).heading(&self.name).line("ID", &self.id);
         self.lines(head, meta).then(&self.grants.text("   ")).end()
     }
 }
@@ -201,14 +203,14 @@ impl Token {
             .line("SecretID", &self.secret)
             .line("Description", &self.description)
             .line("Local", self.local)
-            .some("Auth Method", method)
+            .line_if_set("Auth Method", method)
             .line("Create Time", &self.create_time)
-            .some("Expiration Time", &self.expiration_time)
+            .line_if_set("Expiration Time", &self.expiration_time)
             .meta(meta, &self.hash, self.create_index, self.modify_index)
     }
 }
 
-impl Shown for Token {
+impl Printable for Token {
     fn text(&self, meta: bool) -> String {
         self.lines(meta).then(&self.grants.text("")).end()
     }
@@ -233,7 +235,7 @@ pub(super) struct Expanded {
     token: Token,
 }
 
-impl Shown for Expanded {
+impl Printable for Expanded {
     fn text(&self, meta: bool) -> String {
         let policies = self.expanded_policies.iter().flatten().map(|policy| {
             let rules = policy.rules.as_deref().unwrap_or_default().trim_end().replace('\n', "\n\t\t\t");
@@ -271,16 +273,16 @@ pub(super) struct AuthMethod {
     pub(super) modify_index: u64,
 }
 
-impl Shown for AuthMethod {
+impl Printable for AuthMethod {
     fn text(&self, meta: bool) -> String {
         let config = self.config.as_ref().unwrap_or(&Value::Null);
         Lines::new("", 15)
             .line("Name", &self.name)
             .line("Type", &self.kind)
-            .some("DisplayName", &self.display_name)
+            .line_if_set("DisplayName", &self.display_name)
             .line("Description", &self.description)
-            .some("MaxTokenTTL", &self.max_token_ttl)
-            .some("TokenLocality", &self.token_locality)
+            .line_if_set("MaxTokenTTL", &self.max_token_ttl)
+            .line_if_set("TokenLocality", &self.token_locality)
             .meta(meta, "", self.create_index, self.modify_index)
             .then(&format!("Config:\n{config:#}"))
             .end()
@@ -288,9 +290,9 @@ impl Shown for AuthMethod {
 
     fn entry(&self, meta: bool) -> String {
         Lines::new("   ", 14)
-            .under(&self.name)
+            .heading(&self.name)
             .line("Type", &self.kind)
-            .some("DisplayName", &self.display_name)
+            .line_if_set("DisplayName", &self.display_name)
             .line("Description", &self.description)
             .meta(meta, "", self.create_index, self.modify_index)
             .end()
@@ -321,19 +323,19 @@ impl BindingRule {
             .line("Description", &self.description)
             .line("BindType", &self.bind_type)
             .line("BindName", &self.bind_name)
-            .some("BindVars", variable)
+            .line_if_set("BindVars", variable)
             .line("Selector", &self.selector)
             .meta(meta, "", self.create_index, self.modify_index)
             .end()
     }
 }
 
-impl Shown for BindingRule {
+impl Printable for BindingRule {
     fn text(&self, meta: bool) -> String {
         self.lines(Lines::new("", 14).line("ID", &self.id), meta)
     }
 
     fn entry(&self, meta: bool) -> String {
-        self.lines(Lines::new("   ", 14).under(&self.id), meta)
+        self.lines(Lines::new("   ", 14).heading(&self.id), meta)
     }
 }

@@ -1,11 +1,13 @@
 //! `acl policy`: manages named sets of rules.
 
 use super::objects::Policy;
-use super::show::{self, Show};
-use super::{by_flags, delete as delete_row, is_on, put, required, text, texts, whole_id, word, words};
+use super::show::{self, Printer};
+use super::{
+    delete as delete_row, flag_value, flag_values, is_on, put, required, resolve_id, selector_flags, text, texts,
+};
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::acl::rules::Rules;
 use lictor_config::flags::switch;
@@ -25,24 +27,24 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     client::server_options(command.arg(name).args(content_flags()).args(show::flags()))
 }
 
-fn rules(matches: &ArgMatches) -> Result<Option<String>, Failure> {
+fn rules(matches: &ArgMatches) -> Result<Option<String>, CommandError> {
     let loaded = |word: String| {
-        data::text_given(&word).map_err(|unread| Failure::Usage(format!("Error loading rules: {unread}")))
+        data::text_given(&word).map_err(|error| CommandError::Usage(format!("Error loading rules: {error}")))
     };
-    word(matches, "rules").map(loaded).transpose()
+    flag_value(matches, "rules").map(loaded).transpose()
 }
 
-pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let policy = Policy {
         name: required(matches, "name")?,
-        description: word(matches, "description").unwrap_or_default(),
+        description: flag_value(matches, "description").unwrap_or_default(),
         rules: Some(rules(matches)?.unwrap_or_default()),
-        datacenters: Some(words(matches, "valid-datacenter")).filter(|names| !names.is_empty()),
+        datacenters: Some(flag_values(matches, "valid-datacenter")).filter(|names| !names.is_empty()),
         ..Policy::default()
     };
-    let made: Policy = put(&world.client(matches)?, POLICY, &policy, "Failed to create new policy")?;
-    Ok(Output { stderr: warnings(&made), ..show.output(&made) })
+    let stored: Policy = put(&environment.client(matches)?, POLICY, &policy, "Failed to create new policy")?;
+    Ok(Output { stderr: warnings(&stored), ..show.output(&stored) })
 }
 
 /// The agent ignores rules of other editions of Consul, and warns only in its log.
@@ -51,23 +53,23 @@ fn warnings(policy: &Policy) -> String {
     parsed.ignored.iter().map(|ignored| format!("Warning: {ignored}\n")).collect()
 }
 
-fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
-    whole_id(client, "/v1/acl/policies", "ID", "policy", start)
+fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
+    resolve_id(client, "/v1/acl/policies", "ID", "policy", start)
 }
 
 /// The policy that `-id` or `-name` selects.
-enum By {
+enum Selector {
     Id(String),
     Name(String),
 }
 
-impl By {
-    fn read(matches: &ArgMatches) -> Result<Self, Failure> {
-        let by = word(matches, "id").map(Self::Id).or_else(|| word(matches, "name").map(Self::Name));
-        by.ok_or_else(|| Failure::Usage("Must specify either the -id or -name parameters".to_owned()))
+impl Selector {
+    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
+        let selector = flag_value(matches, "id").map(Self::Id).or_else(|| flag_value(matches, "name").map(Self::Name));
+        selector.ok_or_else(|| CommandError::Usage("Must specify either the -id or -name parameters".to_owned()))
     }
 
-    fn path(&self, client: &Client) -> Result<String, Failure> {
+    fn path(&self, client: &Client) -> Result<String, CommandError> {
         Ok(match self {
             Self::Id(start) => format!("{POLICY}/{}", by_id(client, start)?),
             Self::Name(name) => format!("{POLICY}/name/{}", escape(name)),
@@ -75,27 +77,28 @@ impl By {
     }
 
     /// Reads the selected policy.
-    fn current(&self, client: &Client) -> Result<Policy, Failure> {
-        let doing = "Error determining policy ID";
-        let found = client.find(&self.path(client)?, &[]).map_err(Failure::doing(doing))?;
+    fn current(&self, client: &Client) -> Result<Policy, CommandError> {
+        let context = "Error determining policy ID";
+        let found = client.find(&self.path(client)?, &[]).map_err(CommandError::context(context))?;
         let (Self::Id(given) | Self::Name(given)) = self;
         let kind = if matches!(self, Self::Id(_)) { "ID" } else { "name" };
-        found.ok_or_else(|| Failure::Refused(format!("{doing}: No such policy with {kind}: {given}")))
+        found.ok_or_else(|| CommandError::Refused(format!("{context}: No such policy with {kind}: {given}")))
     }
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
-    client::server_options(command.args(by_flags()).args(show::flags()))
+    client::server_options(command.args(selector_flags()).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let by = By::read(matches)?;
-    let client = world.client(matches)?;
-    let (By::Id(given) | By::Name(given)) = &by;
-    let found: Option<Policy> =
-        client.find(&by.path(&client)?, &[]).map_err(Failure::doing(format!("Error reading policy {given:?}")))?;
-    let found = found.ok_or_else(|| Failure::Refused(format!("Error policy not found: {given}")))?;
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let selector = Selector::read(matches)?;
+    let client = environment.client(matches)?;
+    let (Selector::Id(given) | Selector::Name(given)) = &selector;
+    let found: Option<Policy> = client
+        .find(&selector.path(&client)?, &[])
+        .map_err(CommandError::context(format!("Error reading policy {given:?}")))?;
+    let found = found.ok_or_else(|| CommandError::Refused(format!("Error policy not found: {given}")))?;
     Ok(show.output(&found))
 }
 
@@ -103,47 +106,49 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(
         command
             .after_help("What is not named stays as it is. With -id, -name gives the policy another name.")
-            .args(by_flags())
+            .args(selector_flags())
             .args(content_flags())
             .arg(switch("no-merge", "Empty what is not named"))
             .args(show::flags()),
     )
 }
 
-pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let by = By::read(matches)?;
+pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let selector = Selector::read(matches)?;
     let rules = rules(matches)?;
-    let client = world.client(matches)?;
-    let old = by.current(&client)?;
-    let kept = if is_on(matches, "no-merge") { Policy::default() } else { old.clone() };
+    let client = environment.client(matches)?;
+    let old = selector.current(&client)?;
+    let base = if is_on(matches, "no-merge") { Policy::default() } else { old.clone() };
     let policy = Policy {
         id: old.id.clone(),
-        name: word(matches, "name").unwrap_or(old.name),
-        description: word(matches, "description").unwrap_or(kept.description),
-        rules: rules.or(kept.rules).or_else(|| Some(String::new())),
-        datacenters: Some(words(matches, "valid-datacenter")).filter(|names| !names.is_empty()).or(kept.datacenters),
+        name: flag_value(matches, "name").unwrap_or(old.name),
+        description: flag_value(matches, "description").unwrap_or(base.description),
+        rules: rules.or(base.rules).or_else(|| Some(String::new())),
+        datacenters: Some(flag_values(matches, "valid-datacenter"))
+            .filter(|names| !names.is_empty())
+            .or(base.datacenters),
         ..Policy::default()
     };
     let path = format!("{POLICY}/{}", old.id);
-    let made: Policy = put(&client, &path, &policy, format!("Error updating policy {:?}", old.id))?;
-    Ok(Output { stderr: warnings(&made), ..show.output(&made) })
+    let stored: Policy = put(&client, &path, &policy, format!("Error updating policy {:?}", old.id))?;
+    Ok(Output { stderr: warnings(&stored), ..show.output(&stored) })
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Policy>>(matches, world, "/v1/acl/policies", &[], "policy list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    show::list::<Vec<Policy>>(matches, environment, "/v1/acl/policies", &[], "policy list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(by_flags()))
+    client::server_options(command.args(selector_flags()))
 }
 
-pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let by = By::read(matches)?;
-    let client = world.client(matches)?;
-    let id = match &by {
-        By::Id(start) => by_id(&client, start)?,
-        By::Name(_) => by.current(&client)?.id,
+pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let selector = Selector::read(matches)?;
+    let client = environment.client(matches)?;
+    let id = match &selector {
+        Selector::Id(start) => by_id(&client, start)?,
+        Selector::Name(_) => selector.current(&client)?.id,
     };
     delete_row(&client, &format!("{POLICY}/{id}"), "policy", &id)
 }

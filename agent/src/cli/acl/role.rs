@@ -1,17 +1,17 @@
 //! `acl role`: manages named sets of policies and identities.
 
 use super::objects::Role;
-use super::show::{self, Show};
-use super::{by_flags, delete as delete_row, grants, is_on, put, required, text, whole_id, word};
+use super::show::{self, Printer};
+use super::{delete as delete_row, flag_value, grants, is_on, put, required, resolve_id, selector_flags, text};
 use crate::cli::client::{self, Client, escape};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 
 const ROLE: &str = "/v1/acl/role";
 
-fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
-    whole_id(client, "/v1/acl/roles", "ID", "role", start)
+fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
+    resolve_id(client, "/v1/acl/roles", "ID", "role", start)
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
@@ -20,41 +20,43 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     client::server_options(what.args(show::flags()))
 }
 
-pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let mut role = Role {
         name: required(matches, "name")?,
-        description: word(matches, "description").unwrap_or_default(),
+        description: flag_value(matches, "description").unwrap_or_default(),
         grants: grants::read(matches, "")?,
         ..Role::default()
     };
     if role.grants.is_empty() {
         let text = "Cannot create a role without specifying -policy-name, -policy-id, -service-identity, \
                     -node-identity, -templated-policy-file or -templated-policy at least once";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(CommandError::Usage(text.to_owned()));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     grants::complete(&client, &mut role.grants)?;
-    let made: Role = put(&client, ROLE, &role, "Failed to create new role")?;
-    Ok(show.output(&made))
+    let stored: Role = put(&client, ROLE, &role, "Failed to create new role")?;
+    Ok(show.output(&stored))
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
-    client::server_options(command.args(by_flags()).args(show::flags()))
+    client::server_options(command.args(selector_flags()).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let (kind, given, path) = match (word(matches, "id"), word(matches, "name")) {
-        (Some(start), _) => ("ID", start.clone(), format!("{ROLE}/{}", by_id(&world.client(matches)?, &start)?)),
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let (kind, given, path) = match (flag_value(matches, "id"), flag_value(matches, "name")) {
+        (Some(start), _) => ("ID", start.clone(), format!("{ROLE}/{}", by_id(&environment.client(matches)?, &start)?)),
         (None, Some(name)) => ("name", name.clone(), format!("{ROLE}/name/{}", escape(&name))),
         (None, None) => {
-            return Err(Failure::Usage("Must specify either the -id or -name parameters".to_owned()));
+            return Err(CommandError::Usage("Must specify either the -id or -name parameters".to_owned()));
         }
     };
-    let found: Option<Role> =
-        world.client(matches)?.find(&path, &[]).map_err(Failure::doing(format!("Error reading role {given:?}")))?;
-    let found = found.ok_or_else(|| Failure::Refused(format!("Role not found with {kind} {given:?}")))?;
+    let found: Option<Role> = environment
+        .client(matches)?
+        .find(&path, &[])
+        .map_err(CommandError::context(format!("Error reading role {given:?}")))?;
+    let found = found.ok_or_else(|| CommandError::Refused(format!("Role not found with {kind} {given:?}")))?;
     Ok(show.output(&found))
 }
 
@@ -69,50 +71,50 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(what.args(show::flags()))
 }
 
-pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let start = word(matches, "id")
-        .ok_or_else(|| Failure::Usage("Cannot update a role without specifying the -id parameter".to_owned()))?;
-    let client = world.client(matches)?;
+pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let start = flag_value(matches, "id")
+        .ok_or_else(|| CommandError::Usage("Cannot update a role without specifying the -id parameter".to_owned()))?;
+    let client = environment.client(matches)?;
     let id = by_id(&client, &start)?;
     let path = format!("{ROLE}/{id}");
-    let doing = format!("Error updating role {id:?}");
-    let mut role: Role = client.get(&path, &[]).map_err(Failure::doing(doing.clone()))?;
-    role.name = word(matches, "name").unwrap_or(role.name);
-    let description = word(matches, "description");
+    let context = format!("Error updating role {id:?}");
+    let mut role: Role = client.get(&path, &[]).map_err(CommandError::context(context.clone()))?;
+    role.name = flag_value(matches, "name").unwrap_or(role.name);
+    let description = flag_value(matches, "description");
     role.description = if is_on(matches, "no-merge") {
         description.unwrap_or_default()
     } else {
         description.unwrap_or(role.description)
     };
     grants::update_role(&client, &mut role, matches)?;
-    let made: Role = put(&client, &path, &role, doing)?;
-    Ok(show.output(&made))
+    let stored: Role = put(&client, &path, &role, context)?;
+    Ok(show.output(&stored))
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Role>>(matches, world, "/v1/acl/roles", &[], "role list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    show::list::<Vec<Role>>(matches, environment, "/v1/acl/roles", &[], "role list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(by_flags()))
+    client::server_options(command.args(selector_flags()))
 }
 
-pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let id = word(matches, "id");
-    let name = word(matches, "name");
+pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let id = flag_value(matches, "id");
+    let name = flag_value(matches, "name");
     if id.is_none() && name.is_none() {
-        return Err(Failure::Usage("Must specify the -id or -name parameters".to_owned()));
+        return Err(CommandError::Usage("Must specify the -id or -name parameters".to_owned()));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let id = match (id, name) {
         (Some(start), _) => by_id(&client, &start)?,
         (None, name) => {
             let name = name.unwrap_or_default();
-            let doing = "Error determining role ID";
+            let context = "Error determining role ID";
             let found: Option<Role> =
-                client.find(&format!("{ROLE}/name/{}", escape(&name)), &[]).map_err(Failure::doing(doing))?;
-            found.ok_or_else(|| Failure::Refused(format!("{doing}: No such role with name {name}")))?.id
+                client.find(&format!("{ROLE}/name/{}", escape(&name)), &[]).map_err(CommandError::context(context))?;
+            found.ok_or_else(|| CommandError::Refused(format!("{context}: No such role with name {name}")))?.id
         }
     };
     delete_row(&client, &format!("{ROLE}/{id}"), "role", &id)

@@ -2,7 +2,7 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
@@ -13,7 +13,7 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 
 /// `-format` and `-meta`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Show {
+pub(super) struct Printer {
     format: Format,
     meta: bool,
 }
@@ -23,7 +23,7 @@ pub(super) fn flags() -> [Arg; 2] {
 }
 
 /// An object that can be shown.
-pub(super) trait Shown: Serialize {
+pub(super) trait Printable: Serialize {
     /// Its lines. `meta`: with the hash and the indexes.
     fn text(&self, meta: bool) -> String;
 
@@ -33,7 +33,7 @@ pub(super) trait Shown: Serialize {
     }
 }
 
-impl<T: Shown> Shown for Vec<T> {
+impl<T: Printable> Printable for Vec<T> {
     fn text(&self, meta: bool) -> String {
         self.iter().map(|one| one.entry(meta)).collect()
     }
@@ -44,24 +44,24 @@ pub(super) fn list_arguments(command: Command) -> Command {
 }
 
 /// Prints the rows at this path. `what` names them in error messages.
-pub(super) fn list<T: Shown + DeserializeOwned>(
+pub(super) fn list<T: Printable + DeserializeOwned>(
     matches: &ArgMatches,
-    world: &World,
+    environment: &Environment,
     path: &str,
     query: &[(&str, String)],
     what: &str,
-) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let doing = Failure::doing(format!("Failed to retrieve the {what}"));
-    Ok(show.output(&world.client(matches)?.get::<T>(path, query).map_err(doing)?))
+) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let context = CommandError::context(format!("Failed to retrieve the {what}"));
+    Ok(show.output(&environment.client(matches)?.get::<T>(path, query).map_err(context)?))
 }
 
-impl Show {
-    pub(super) fn read(matches: &ArgMatches) -> Result<Self, Failure> {
+impl Printer {
+    pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         Ok(Self { format: Format::read(matches)?, meta: super::is_on(matches, "meta") })
     }
 
-    pub(super) fn output<T: Shown>(self, value: &T) -> Output {
+    pub(super) fn output<T: Printable>(self, value: &T) -> Output {
         match self.format {
             Format::Json => Output::line(json(value)),
             Format::Pretty => match value.text(self.meta) {
@@ -94,7 +94,7 @@ impl Lines {
     }
 
     /// Adds a heading.
-    pub(super) fn under(mut self, name: &str) -> Self {
+    pub(super) fn heading(mut self, name: &str) -> Self {
         self.text += &format!("{}:\n", printable(name));
         self
     }
@@ -107,7 +107,7 @@ impl Lines {
     }
 
     /// As [`Self::line`], unless the value is empty.
-    pub(super) fn some(self, name: &str, value: &str) -> Self {
+    pub(super) fn line_if_set(self, name: &str, value: &str) -> Self {
         if value.is_empty() { self } else { self.line(name, value) }
     }
 
@@ -118,7 +118,7 @@ impl Lines {
         }
         let digest = STANDARD.decode(hash).unwrap_or_default();
         let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.some("Hash", &digest).line("Create Index", created).line("Modify Index", modified)
+        self.line_if_set("Hash", &digest).line("Create Index", created).line("Modify Index", modified)
     }
 
     pub(super) fn then(mut self, text: &str) -> Self {

@@ -1,10 +1,10 @@
 //! `acl templated-policy`: shows the built-in policy templates.
 
 use super::objects::Policy;
-use super::show::{self, Lines, Show, Shown};
-use super::{grants, send, templates, text, texts, word};
+use super::show::{self, Lines, Printable, Printer};
+use super::{flag_value, grants, send, templates, text, texts};
 use crate::cli::client::{self, escape};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -19,7 +19,7 @@ struct Template {
     description: String,
 }
 
-impl Shown for Template {
+impl Printable for Template {
     fn text(&self, _: bool) -> String {
         Lines::new("", 13)
             .line("Name", &self.template_name)
@@ -36,27 +36,28 @@ impl Shown for Template {
 #[serde(transparent)]
 struct All(Map<String, Value>);
 
-impl Shown for All {
+impl Printable for All {
     fn text(&self, _: bool) -> String {
         self.0.keys().map(|name| format!("{name}\n")).collect()
     }
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<All>(matches, world, "/v1/acl/templated-policies", &[], "templated policies list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    show::list::<All>(matches, environment, "/v1/acl/templated-policies", &[], "templated policies list")
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
     client::server_options(command.arg(text("name", "NAME", "Its name")).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let name = word(matches, "name").ok_or_else(|| Failure::Usage("Must specify the -name parameter".to_owned()))?;
-    let found: Template = world
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let name = flag_value(matches, "name")
+        .ok_or_else(|| CommandError::Usage("Must specify the -name parameter".to_owned()))?;
+    let found: Template = environment
         .client(matches)?
         .get(&format!("/v1/acl/templated-policy/name/{}", escape(&name)), &[])
-        .map_err(Failure::doing(format!("Error reading templated policy {name:?}")))?;
+        .map_err(CommandError::context(format!("Error reading templated policy {name:?}")))?;
     Ok(show.output(&found))
 }
 
@@ -69,9 +70,9 @@ pub(crate) fn preview_arguments(command: Command) -> Command {
     client::server_options(command.args(flags).args(show::flags()))
 }
 
-pub(crate) fn preview(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let mut all = word(matches, "file").map_or(Ok(Vec::new()), |path| templates::in_file(&path))?;
+pub(crate) fn preview(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let mut all = flag_value(matches, "file").map_or(Ok(Vec::new()), |path| templates::in_file(&path))?;
     all.extend(grants::named_templates(matches, "name")?);
     let [template] = &all[..] else {
         let text = if all.is_empty() {
@@ -79,11 +80,11 @@ pub(crate) fn preview(matches: &ArgMatches, world: &World) -> Result<Output, Fai
         } else {
             "Can only preview a single templated policy at a time."
         };
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(CommandError::Usage(text.to_owned()));
     };
     let path = format!("/v1/acl/templated-policy/preview/{}", escape(&template.template_name));
     let body = json!({ "Name": template.template_variables.as_ref().map_or("", |variables| &variables.name) });
-    let policy: Policy = send(&world.client(matches)?, reqwest::Method::POST, &path, &body)
-        .map_err(Failure::doing("Failed to generate the templated policy preview"))?;
+    let policy: Policy = send(&environment.client(matches)?, reqwest::Method::POST, &path, &body)
+        .map_err(CommandError::context("Failed to generate the templated policy preview"))?;
     Ok(show.output(&policy))
 }

@@ -2,16 +2,16 @@
 
 use super::objects::{TemplatedPolicy, Variables};
 use crate::cli::data;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_config::file::{labelled, parse_once};
 use serde_json::{Map, Value};
 
 const SHAPE: &str = "a template is written TemplatedPolicy \"builtin/service\" { Name = \"web\" }";
 
 /// The templates in a file, or in standard input (`-`).
-pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, Failure> {
-    let text = data::text_in_file(path).map_err(|unread| Failure::Usage(unread.to_string()))?;
-    read(&text).map_err(|problem| Failure::Usage(format!("{path}: {problem}")))
+pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> {
+    let text = data::text_in_file(path).map_err(|error| CommandError::Usage(error.to_string()))?;
+    read(&text).map_err(|problem| CommandError::Usage(format!("{path}: {problem}")))
 }
 
 fn read(text: &str) -> Result<Vec<TemplatedPolicy>, String> {

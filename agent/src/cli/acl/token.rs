@@ -1,18 +1,18 @@
 //! `acl token`: manages tokens.
 
 use super::objects::{Expanded, Token};
-use super::show::{self, Show};
-use super::{delete as delete_row, grants, is_on, put, text, whole_id, word};
+use super::show::{self, Printer};
+use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, text};
 use crate::cli::client::{self, Client};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::tasks::acl::ConfiguredToken;
 use lictor_config::flags::switch;
 
 const TOKEN: &str = "/v1/acl/token";
-const OLD_FLAG: &str = "Use the -accessor-id parameter to specify token by Accessor ID\n";
+const DEPRECATED_FLAG_WARNING: &str = "Use the -accessor-id parameter to specify token by Accessor ID\n";
 
-fn by_flags() -> [Arg; 2] {
+fn selector_flags() -> [Arg; 2] {
     [
         text("accessor-id", "ID", "Its accessor, or the beginning of it"),
         text("id", "ID", "Old name of -accessor-id").hide(true),
@@ -21,17 +21,17 @@ fn by_flags() -> [Arg; 2] {
 
 /// The accessor's prefix, and a warning if it was given by the deprecated `-id`.
 fn accessor(matches: &ArgMatches) -> Option<(String, &'static str)> {
-    let new = word(matches, "accessor-id").map(|start| (start, ""));
-    new.or_else(|| word(matches, "id").map(|start| (start, OLD_FLAG)))
+    let new = flag_value(matches, "accessor-id").map(|start| (start, ""));
+    new.or_else(|| flag_value(matches, "id").map(|start| (start, DEPRECATED_FLAG_WARNING)))
 }
 
 /// As [`accessor`], where there must be one.
-fn required(matches: &ArgMatches, missing: &str) -> Result<(String, &'static str), Failure> {
-    accessor(matches).ok_or_else(|| Failure::Usage(missing.to_owned()))
+fn required(matches: &ArgMatches, missing: &str) -> Result<(String, &'static str), CommandError> {
+    accessor(matches).ok_or_else(|| CommandError::Usage(missing.to_owned()))
 }
 
-fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
-    whole_id(client, "/v1/acl/tokens", "AccessorID", "token", start)
+fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
+    resolve_id(client, "/v1/acl/tokens", "AccessorID", "token", start)
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
@@ -46,9 +46,9 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     client::server_options(what.args(show::flags()))
 }
 
-pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
-    let given = |name| word(matches, name).unwrap_or_default();
+pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
+    let given = |name| flag_value(matches, name).unwrap_or_default();
     let mut token = Token {
         accessor: given("accessor"),
         secret: given("secret"),
@@ -61,12 +61,12 @@ pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     if token.grants.is_empty() {
         let text = "Cannot create a token without specifying -policy-name, -policy-id, -role-name, -role-id, \
                     -service-identity, -node-identity, -templated-policy, or -templated-policy-file at least once";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(CommandError::Usage(text.to_owned()));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     grants::complete(&client, &mut token.grants)?;
-    let made: Token = put(&client, TOKEN, &token, "Failed to create new token")?;
-    Ok(show.output(&made))
+    let stored: Token = put(&client, TOKEN, &token, "Failed to create new token")?;
+    Ok(show.output(&stored))
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
@@ -74,30 +74,32 @@ pub(crate) fn read_arguments(command: Command) -> Command {
         switch("self", "The token that the command itself has"),
         switch("expanded", "With the rules that it comes to"),
     ];
-    client::server_options(command.args(by_flags()).args(flags).args(show::flags()))
+    client::server_options(command.args(selector_flags()).args(flags).args(show::flags()))
 }
 
-pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     if is_on(matches, "self") {
         if is_on(matches, "expanded") {
             let text = "Cannot use both -expanded and -self. Instead, use -expanded and -accessor-id=<accessor id>.";
-            return Err(Failure::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         }
-        let own: Token =
-            world.client(matches)?.get("/v1/acl/token/self", &[]).map_err(Failure::doing("Error reading token"))?;
+        let own: Token = environment
+            .client(matches)?
+            .get("/v1/acl/token/self", &[])
+            .map_err(CommandError::context("Error reading token"))?;
         return Ok(show.output(&own));
     }
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
     let path = format!("{TOKEN}/{accessor}");
-    let doing = Failure::doing(format!("Error reading token {accessor:?}"));
+    let context = CommandError::context(format!("Error reading token {accessor:?}"));
     let output = if is_on(matches, "expanded") {
-        let expanded: Expanded = client.get(&path, &[("expanded", "true".to_owned())]).map_err(doing)?;
+        let expanded: Expanded = client.get(&path, &[("expanded", "true".to_owned())]).map_err(context)?;
         show.output(&expanded)
     } else {
-        show.output(&client.get::<Token>(&path, &[]).map_err(doing)?)
+        show.output(&client.get::<Token>(&path, &[]).map_err(context)?)
     };
     Ok(Output { stderr: note.to_owned(), ..output })
 }
@@ -109,7 +111,7 @@ pub(crate) fn update_arguments(command: Command) -> Command {
                 "Policies, templated policies and roles stay unless others are named or added. Identities go if none are \
                  named or added, as in Consul.",
             )
-            .args(by_flags())
+            .args(selector_flags())
             .arg(text("description", "TEXT", "What it is for"))
             .args(grants::flags())
             .args(grants::template_changes())
@@ -120,47 +122,47 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let (start, note) = required(matches, "Cannot update a token without specifying the -accessor-id parameter")?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
     let path = format!("{TOKEN}/{accessor}");
-    let doing = format!("Failed to update token {accessor}");
-    let mut token: Token = client.get(&path, &[]).map_err(Failure::doing(doing.clone()))?;
-    token.description = word(matches, "description").unwrap_or(token.description);
+    let context = format!("Failed to update token {accessor}");
+    let mut token: Token = client.get(&path, &[]).map_err(CommandError::context(context.clone()))?;
+    token.description = flag_value(matches, "description").unwrap_or(token.description);
     grants::update(&client, &mut token, matches)?;
-    let made: Token = put(&client, &path, &token, doing)?;
-    Ok(Output { stderr: note.to_owned(), ..show.output(&made) })
+    let stored: Token = put(&client, &path, &token, context)?;
+    Ok(Output { stderr: note.to_owned(), ..show.output(&stored) })
 }
 
 pub(crate) fn clone_arguments(command: Command) -> Command {
     let description = text("description", "TEXT", "What the new one is for");
-    client::server_options(command.args(by_flags()).arg(description).args(show::flags()))
+    client::server_options(command.args(selector_flags()).arg(description).args(show::flags()))
 }
 
 /// Creates a token with the grants of another.
-pub(crate) fn clone(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let show = Show::read(matches)?;
+pub(crate) fn clone(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let show = Printer::read(matches)?;
     let (start, note) = required(matches, "Cannot update a token without specifying the -accessor-id parameter")?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
-    let twin = Token { description: word(matches, "description").unwrap_or_default(), ..Token::default() };
-    let made: Token = put(&client, &format!("{TOKEN}/{accessor}/clone"), &twin, "Error cloning token")?;
-    Ok(Output { stderr: note.to_owned(), ..show.output(&made) })
+    let copy = Token { description: flag_value(matches, "description").unwrap_or_default(), ..Token::default() };
+    let stored: Token = put(&client, &format!("{TOKEN}/{accessor}/clone"), &copy, "Error cloning token")?;
+    Ok(Output { stderr: note.to_owned(), ..show.output(&stored) })
 }
 
-pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    show::list::<Vec<Token>>(matches, world, "/v1/acl/tokens", &[], "token list")
+pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    show::list::<Vec<Token>>(matches, environment, "/v1/acl/tokens", &[], "token list")
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(by_flags()))
+    client::server_options(command.args(selector_flags()))
 }
 
-pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
     let path = format!("{TOKEN}/{accessor}");
     // The servers' configuration is not visible from here, but the leader's descriptions are.

@@ -1,10 +1,10 @@
 //! `acl why`: shows the rule that grants a permission to a token, or the rule that is missing.
 
 use super::show::printable;
-use super::{text, whole_id, word};
+use super::{flag_value, resolve_id, text};
 use crate::cli::client;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::{Deserialize, Serialize};
 
@@ -34,25 +34,26 @@ struct Reason {
     missing: Option<String>,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let resource = super::required(matches, "resource")?;
-    let access = word(matches, "access").unwrap_or_else(|| "read".to_owned());
-    let client = world.client(matches)?;
+    let access = flag_value(matches, "access").unwrap_or_else(|| "read".to_owned());
+    let client = environment.client(matches)?;
     let mut query = vec![("resource", resource), ("access", access)];
-    query.extend(word(matches, "segment").map(|name| ("segment", name)));
-    if let Some(start) = word(matches, "accessor-id") {
-        query.push(("accessor", whole_id(&client, "/v1/acl/tokens", "AccessorID", "token", &start)?));
+    query.extend(flag_value(matches, "segment").map(|name| ("segment", name)));
+    if let Some(start) = flag_value(matches, "accessor-id") {
+        query.push(("accessor", resolve_id(&client, "/v1/acl/tokens", "AccessorID", "token", &start)?));
     }
-    let reason: Reason = client.get("/v1/acl/why", &query).map_err(Failure::doing("Error asking for the reason"))?;
+    let reason: Reason =
+        client.get("/v1/acl/why", &query).map_err(CommandError::context("Error asking for the reason"))?;
     let output = match format {
         Format::Json => format::json(&reason),
-        Format::Pretty => Output::text(told(&reason)),
+        Format::Pretty => Output::text(explanation(&reason)),
     };
     Ok(Output { code: if reason.allow { 0 } else { 2 }, ..output })
 }
 
-fn told(reason: &Reason) -> String {
+fn explanation(reason: &Reason) -> String {
     let Reason { allow, rule, policies, missing } = reason;
     let verdict = if *allow { "Allowed" } else { "Denied" };
     let mut text = match rule {
@@ -74,11 +75,11 @@ mod tests {
     fn the_rule_and_its_policy_are_named() {
         let rule = Some(r#"key "a" { policy = "read" }"#.to_owned());
         let reason = Reason { allow: true, rule, policies: vec!["web".to_owned()], missing: None };
-        assert_eq!(told(&reason), "Allowed by the rule key \"a\" { policy = \"read\" } of web\n");
+        assert_eq!(explanation(&reason), "Allowed by the rule key \"a\" { policy = \"read\" } of web\n");
         let missing = Some(r#"operator = "read""#.to_owned());
         let reason = Reason { allow: false, rule: None, policies: Vec::new(), missing };
         assert_eq!(
-            told(&reason),
+            explanation(&reason),
             "Denied by the default policy: no rule of the token is about it\n\
              A policy with this rule would allow it: operator = \"read\"\n"
         );

@@ -2,7 +2,7 @@
 
 use crate::cli::args::text;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -39,21 +39,21 @@ struct Entry {
     node: Node,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty());
     let mut query = super::node_meta(matches)?;
     query.extend(text("near").map(|near| ("near", near.clone())));
     query.extend(text("filter").map(|filter| ("filter", filter.clone())));
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
-    let doing = || Failure::doing("Error listing nodes");
+    let client = environment.client(matches)?;
+    let context = || CommandError::context("Error listing nodes");
     let mut nodes: Vec<Node> = match text("service") {
         Some(service) => {
             let path = format!("/v1/health/service/{}", client::escape(service));
-            let entries: Vec<Entry> = client.get(&path, &query).map_err(doing())?;
+            let entries: Vec<Entry> = client.get(&path, &query).map_err(context())?;
             entries.into_iter().map(|entry| entry.node).collect()
         }
-        None => client.get("/v1/catalog/nodes", &query).map_err(doing())?,
+        None => client.get("/v1/catalog/nodes", &query).map_err(context())?,
     };
     // A node may have several instances of a service; -near has already sorted them.
     let mut seen = std::collections::BTreeSet::new();
@@ -64,12 +64,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     if format == Format::Json {
         return Ok(format::json(&nodes));
     }
-    Ok(show(&nodes, matches.get_one::<bool>("detailed") == Some(&true), world.bold))
+    Ok(show(&nodes, matches.get_one::<bool>("detailed") == Some(&true), environment.bold))
 }
 
 fn show(nodes: &[Node], detailed: bool, bold: bool) -> Output {
     if nodes.is_empty() {
-        return Output::complaint("No nodes match the given query - try expanding your search.", 0);
+        return Output::stderr_line("No nodes match the given query - try expanding your search.", 0);
     }
     let pairs = |map: &Option<BTreeMap<String, String>>| {
         map.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")

@@ -1,7 +1,7 @@
 //! `catalog services`: the names of all services, or of one node's.
 
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -33,20 +33,20 @@ struct Instance {
     tags: Option<Vec<String>>,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let query = super::node_meta(matches)?;
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
-    let doing = || Failure::doing("Error listing services");
+    let client = environment.client(matches)?;
+    let context = || CommandError::context("Error listing services");
     let names: Names = match matches.get_one::<String>("node").filter(|node| !node.is_empty()) {
         None => {
             let found: BTreeMap<String, Option<BTreeSet<String>>> =
-                client.get("/v1/catalog/services", &query).map_err(doing())?;
+                client.get("/v1/catalog/services", &query).map_err(context())?;
             found.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect()
         }
         Some(node) => {
             let path = format!("/v1/catalog/node/{}", client::escape(node));
-            let found: Option<NodeServices> = client.get(&path, &query).map_err(doing())?;
+            let found: Option<NodeServices> = client.get(&path, &query).map_err(context())?;
             let mut names = Names::new();
             for instance in found.and_then(|node| node.services).unwrap_or_default().into_values() {
                 names.entry(instance.service).or_default().extend(instance.tags.unwrap_or_default());
@@ -62,7 +62,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 
 fn show(names: &Names, tags: bool) -> Output {
     if names.is_empty() {
-        return Output::complaint("No services match the given query - try expanding your search.", 0);
+        return Output::stderr_line("No services match the given query - try expanding your search.", 0);
     }
     if !tags {
         return Output::text(names.keys().fold(String::new(), |all, name| all + &table::printable(name) + "\n"));

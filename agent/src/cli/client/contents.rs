@@ -7,16 +7,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 /// A file as a body.
-pub(super) struct Contents {
+pub(super) struct FileBody {
     pub(super) file: std::fs::File,
     pub(super) left: u64,
     pub(super) progress: Progress,
 }
 
 /// Maximum number of bytes read in one piece.
-const PIECE: u64 = 256 << 10;
+const CHUNK_SIZE: u64 = 256 << 10;
 
-impl hyper::body::Body for Contents {
+impl hyper::body::Body for FileBody {
     type Data = bytes::Bytes;
     type Error = std::io::Error;
 
@@ -25,11 +25,11 @@ impl hyper::body::Body for Contents {
         if self.left == 0 {
             return Poll::Ready(None);
         }
-        let mut piece = vec![0; usize::try_from(self.left.min(PIECE)).unwrap_or_default()];
-        let read = self.file.read_exact(&mut piece);
-        self.left -= piece.len() as u64;
-        self.progress.inc(piece.len() as u64);
-        Poll::Ready(Some(read.map(|()| Frame::data(piece.into()))))
+        let mut chunk = vec![0; usize::try_from(self.left.min(CHUNK_SIZE)).unwrap_or_default()];
+        let read = self.file.read_exact(&mut chunk);
+        self.left -= chunk.len() as u64;
+        self.progress.inc(chunk.len() as u64);
+        Poll::Ready(Some(read.map(|()| Frame::data(chunk.into()))))
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -35,7 +35,7 @@ pub(crate) enum ClientError {
     )]
     Broken { address: String, cause: String },
     #[error("the answer of {address} is not what was expected: {cause}")]
-    Form { address: String, cause: String },
+    Decode { address: String, cause: String },
     #[error("{option}: {problem}")]
     Option { option: &'static str, problem: String },
 }
@@ -49,7 +49,7 @@ impl From<Response> for ClientError {
 
 impl ClientError {
     /// Its text with the rule that the token lacks, if that is its cause.
-    pub(crate) fn with_rule(&self) -> String {
+    pub(crate) fn message_with_missing_rule(&self) -> String {
         match self {
             Self::Status { missing_rule: Some(rule), .. } => format!("{self}; add this rule to the token: {rule}"),
             _ => self.to_string(),
@@ -66,7 +66,7 @@ impl ClientError {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } | Self::Broken { .. } => true,
             Self::Status { status, .. } => !matches!(status, 400 | 404 | 405),
-            Self::NoTls { .. } | Self::Untrusted { .. } | Self::Form { .. } | Self::Option { .. } => false,
+            Self::NoTls { .. } | Self::Untrusted { .. } | Self::Decode { .. } | Self::Option { .. } => false,
         }
     }
 }
@@ -84,7 +84,7 @@ pub(crate) fn causes(error: &reqwest::Error) -> String {
 }
 
 /// Why a certificate is not trusted, and the remedy.
-fn distrust(error: &CertificateError) -> String {
+fn explain_certificate_error(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
             "no trusted CA signed it; name the one that did with -ca-file or CONSUL_CACERT".to_owned()
@@ -108,12 +108,12 @@ pub(super) fn failure(address: &str, error: &reqwest::Error) -> ClientError {
     if let Some(rustls::Error::InvalidMessage(_)) = fault {
         ClientError::NoTls { address }
     } else if let Some(rustls::Error::InvalidCertificate(fault)) = fault {
-        ClientError::Untrusted { address, reason: distrust(fault) }
+        ClientError::Untrusted { address, reason: explain_certificate_error(fault) }
     } else if let Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired)) = fault {
         ClientError::Option { option: "-client-cert", problem: format!("{address} requires one, with -client-key") }
     } else if error.is_connect() {
-        let unsaid = if names_no_port(&address) { "; no port is named, and agents listen on 8500" } else { "" };
-        ClientError::Unreachable { cause: causes(error) + unsaid, address }
+        let port_hint = if names_no_port(&address) { "; no port is named, and agents listen on 8500" } else { "" };
+        ClientError::Unreachable { cause: causes(error) + port_hint, address }
     } else if error.is_timeout() {
         ClientError::Timeout { address }
     } else {

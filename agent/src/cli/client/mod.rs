@@ -8,13 +8,13 @@ pub(crate) use error::{ClientError, causes};
 pub(crate) use options::{Options, leader_options, options, server_options};
 
 use super::progress::Progress;
-use contents::Contents;
+use contents::FileBody;
 use error::failure;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;
 use lictor_runtime::http::local::LocalApi;
-use options::renamed;
+use options::name_override;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
@@ -44,12 +44,12 @@ pub(crate) fn escape(path: &str) -> String {
 
 /// How a streamed response ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     Interrupted,
     /// The agent ended it, or the connection was lost.
     Remote,
     /// The reader of this program's output has gone.
-    NobodyReads,
+    OutputClosed,
 }
 
 /// A client for one agent, with its own runtime.
@@ -78,7 +78,7 @@ impl Client {
             builder = builder.unix_socket(path.as_path());
         }
 
-        if let Some(options::NameOverride { base, name, addresses }) = renamed(&options)? {
+        if let Some(options::NameOverride { base, name, addresses }) = name_override(&options)? {
             builder = builder.resolve_to_addrs(&name, &addresses);
             options.base = base;
         }
@@ -96,7 +96,7 @@ impl Client {
     }
 
     /// Sends one request and waits for the response. An error status is not an `Err`.
-    pub(crate) fn ask(
+    pub(crate) fn send_blocking(
         &self,
         method: reqwest::Method,
         path: &str,
@@ -106,7 +106,7 @@ impl Client {
         self.block_on(self.send(method, path, query, body))
     }
 
-    /// As [`Client::ask`], but asynchronous.
+    /// As [`Client::send_blocking`], but asynchronous.
     pub(crate) async fn send(
         &self,
         method: reqwest::Method,
@@ -128,7 +128,7 @@ impl Client {
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
                 let cause = format!("it is longer than {BODY_MAX} bytes");
-                return Err(ClientError::Form { address, cause });
+                return Err(ClientError::Decode { address, cause });
             }
             body.extend_from_slice(&chunk);
         }
@@ -143,30 +143,30 @@ impl Client {
     }
 
     /// The next chunk of a response of [`Client::open`]; `None` at its end.
-    pub(crate) async fn piece(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
+    pub(crate) async fn chunk(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
         response.chunk().await.map_err(|error| failure(&self.options.address(), &error))
     }
 
     /// Streams the response of a GET to `show`, until it ends, `show` fails, or Ctrl-C is pressed.
-    pub(crate) fn follow(
+    pub(crate) fn stream(
         &self,
         path: &str,
         query: &[(&str, String)],
         mut show: impl FnMut(&[u8]) -> std::io::Result<()>,
-    ) -> Result<End, ClientError> {
+    ) -> Result<StreamEnd, ClientError> {
         self.runtime.block_on(async {
-            let followed = async {
+            let streamed = async {
                 let mut response = self.open(path, query).await?;
-                while let Ok(Some(piece)) = response.chunk().await {
-                    if show(&piece).is_err() {
-                        return Ok(End::NobodyReads);
+                while let Ok(Some(chunk)) = response.chunk().await {
+                    if show(&chunk).is_err() {
+                        return Ok(StreamEnd::OutputClosed);
                     }
                 }
-                Ok(End::Remote)
+                Ok(StreamEnd::Remote)
             };
             tokio::select! {
-                end = followed => end,
-                _ = tokio::signal::ctrl_c() => Ok(End::Interrupted),
+                end = streamed => end,
+                _ = tokio::signal::ctrl_c() => Ok(StreamEnd::Interrupted),
             }
         })
     }
@@ -182,8 +182,8 @@ impl Client {
         let broken = |error: std::io::Error| ClientError::Broken { address: address.clone(), cause: cause(&error) };
         self.runtime.block_on(async {
             let mut response = self.open(path, query).await?;
-            while let Some(piece) = self.piece(&mut response).await? {
-                take(&piece).map_err(broken)?;
+            while let Some(chunk) = self.chunk(&mut response).await? {
+                take(&chunk).map_err(broken)?;
             }
             Ok(())
         })
@@ -198,7 +198,7 @@ impl Client {
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
         let address = self.options.address();
-        let body = reqwest::Body::wrap(Contents { file, left: size, progress });
+        let body = reqwest::Body::wrap(FileBody { file, left: size, progress });
         let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
             let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
@@ -271,20 +271,20 @@ impl Client {
     }
 
     /// Sends a request and returns the body. Any status other than 200 is an error.
-    pub(crate) fn expect(
+    pub(crate) fn send_ok(
         &self,
         method: reqwest::Method,
         path: &str,
         query: &[(&str, String)],
         body: Vec<u8>,
     ) -> Result<Vec<u8>, ClientError> {
-        let answer = self.ask(method, path, query, body)?;
-        if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
+        let response = self.send_blocking(method, path, query, body)?;
+        if response.status == 200 { Ok(response.body.into()) } else { Err(response.into()) }
     }
 
     /// A GET whose response is JSON.
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T, ClientError> {
-        let body = self.expect(reqwest::Method::GET, path, query, Vec::new())?;
+        let body = self.send_ok(reqwest::Method::GET, path, query, Vec::new())?;
         self.parse(&body)
     }
 
@@ -301,12 +301,12 @@ impl Client {
     }
 
     pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {
-        serde_json::from_slice(body).map_err(|error| self.strange(&error))
+        serde_json::from_slice(body).map_err(|error| self.decode_error(&error))
     }
 
     /// The error for a response that cannot be decoded.
-    pub(crate) fn strange(&self, error: &serde_json::Error) -> ClientError {
-        ClientError::Form { address: self.options.address(), cause: error.to_string() }
+    pub(crate) fn decode_error(&self, error: &serde_json::Error) -> ClientError {
+        ClientError::Decode { address: self.options.address(), cause: error.to_string() }
     }
 
     /// The agent's IP address, if it was given as one.

@@ -83,9 +83,10 @@ impl Options {
                 .iter()
                 .find_map(|name| env(name).filter(|value| !value.is_empty()))
         };
-        let either = |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(name));
+        let flag_or_variable =
+            |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(name));
         let mut warnings = Vec::new();
-        let mut yes = |name: &str| {
+        let mut boolean = |name: &str| {
             let word = variable(name)?;
             let value = parse_bool(&word);
             if value.is_none() {
@@ -93,17 +94,17 @@ impl Options {
             }
             value
         };
-        let tls = yes("HTTP_SSL").unwrap_or(false);
-        let verify = yes("HTTP_SSL_VERIFY").unwrap_or(true);
+        let tls = boolean("HTTP_SSL").unwrap_or(false);
+        let verify = boolean("HTTP_SSL_VERIFY").unwrap_or(true);
 
         let mut options = Self { verify, warnings, ..Self::default() };
-        let address = either("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
+        let address = flag_or_variable("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
         options.set_address(&address, tls)?;
-        options.token = either("token", "HTTP_TOKEN").unwrap_or_default();
+        options.token = flag_or_variable("token", "HTTP_TOKEN").unwrap_or_default();
         // As in Consul, both flags take precedence over both variables.
         let has_flag = |flag| given(flag).is_some_and(|text| !text.is_empty());
         if let Some(path) =
-            either("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
+            flag_or_variable("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
         {
             let secret = read_token(options.token_file.insert(path.into()))?;
             // An empty file is ignored.
@@ -115,26 +116,27 @@ impl Options {
             Some((user, password)) => (user.to_owned(), password.to_owned()),
             None => (text, String::new()),
         });
-        options.ca_files.extend(either("ca-file", "CACERT").map(PathBuf::from));
-        if let Some(path) = either("ca-path", "CAPATH") {
+        options.ca_files.extend(flag_or_variable("ca-file", "CACERT").map(PathBuf::from));
+        if let Some(path) = flag_or_variable("ca-path", "CAPATH") {
             let path = PathBuf::from(path);
             options.ca_files.extend(tls::files_below(&path).map_err(|error| unreadable("-ca-path", &path, &error))?);
         }
-        options.identity = match (either("client-cert", "CLIENT_CERT"), either("client-key", "CLIENT_KEY")) {
-            (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
-            (None, None) => None,
-            _ => {
-                let problem = "a client certificate needs -client-cert and -client-key".to_owned();
-                return Err(ClientError::Option { option: "-client-cert", problem });
-            }
-        };
-        options.tls_name = either("tls-server-name", "TLS_SERVER_NAME").map(without_port);
+        options.identity =
+            match (flag_or_variable("client-cert", "CLIENT_CERT"), flag_or_variable("client-key", "CLIENT_KEY")) {
+                (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
+                (None, None) => None,
+                _ => {
+                    let problem = "a client certificate needs -client-cert and -client-key".to_owned();
+                    return Err(ClientError::Option { option: "-client-cert", problem });
+                }
+            };
+        options.tls_name = flag_or_variable("tls-server-name", "TLS_SERVER_NAME").map(without_port);
         options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
         if stale {
             options.query.push(("stale", String::new()));
         }
-        options.query.extend(either("namespace", "NAMESPACE").map(|name| ("ns", name)));
-        options.query.extend(either("partition", "PARTITION").map(|name| ("partition", name)));
+        options.query.extend(flag_or_variable("namespace", "NAMESPACE").map(|name| ("ns", name)));
+        options.query.extend(flag_or_variable("partition", "PARTITION").map(|name| ("partition", name)));
         Ok(options)
     }
 
@@ -284,7 +286,7 @@ pub(super) struct NameOverride {
 }
 
 /// `None` without HTTPS and `-tls-server-name`.
-pub(super) fn renamed(options: &Options) -> Result<Option<NameOverride>, ClientError> {
+pub(super) fn name_override(options: &Options) -> Result<Option<NameOverride>, ClientError> {
     let (Some(name), Some(rest)) = (&options.tls_name, options.base.strip_prefix("https://")) else { return Ok(None) };
     let (authority, prefix) = rest.split_once('/').map_or((rest, ""), |(authority, prefix)| (authority, prefix));
     let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());

@@ -1,7 +1,7 @@
 //! `connect ca`: reads and replaces the configuration of the mesh's certificate authority.
 
-use crate::cli::args::{is_on, text, word};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::args::{flag_value, is_on, text};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{Verb, client, format};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
@@ -26,9 +26,9 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::Leaf("set-config", "Replaces the configuration of the CA, which may rotate its root", set_arguments, set),
 ];
 
-fn get(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let doing = Failure::doing("Error querying CA configuration");
-    let config: Box<RawValue> = world.client(matches)?.get(PATH, &[]).map_err(doing)?;
+fn get(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let context = CommandError::context("Error querying CA configuration");
+    let config: Box<RawValue> = environment.client(matches)?.get(PATH, &[]).map_err(context)?;
     Ok(Output::line(format::indented(config.get(), "\t")))
 }
 
@@ -42,20 +42,20 @@ fn set_arguments(command: Command) -> Command {
     ]))
 }
 
-fn set(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let path = word(matches, "config-file");
-    let path = path.ok_or_else(|| Failure::Usage("The -config-file flag is required".to_owned()))?;
+fn set(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let path = flag_value(matches, "config-file");
+    let path = path.ok_or_else(|| CommandError::Usage("The -config-file flag is required".to_owned()))?;
     let content = std::fs::read(&path)
-        .map_err(|error| Failure::Usage(format!("Error reading config file: open {path}: {}", cause(&error))))?;
+        .map_err(|error| CommandError::Usage(format!("Error reading config file: open {path}: {}", cause(&error))))?;
     let mut config: Map<String, Value> = serde_json::from_slice(&content)
-        .map_err(|error| Failure::Usage(format!("Error parsing config file: {error}")))?;
+        .map_err(|error| CommandError::Usage(format!("Error parsing config file: {error}")))?;
     // Only the flag decides, so that a file from `get-config` does not repeat a forced rotation.
     config.retain(|key, _| !same(key, FORCE));
     config.insert(FORCE.to_owned(), is_on(matches, "force-without-cross-signing").into());
     let stderr = warnings(&config);
     let body = Value::from(config).to_string().into_bytes();
-    let doing = Failure::doing("Error setting CA configuration");
-    world.client(matches)?.expect(Method::PUT, PATH, &[], body).map_err(doing)?;
+    let context = CommandError::context("Error setting CA configuration");
+    environment.client(matches)?.send_ok(Method::PUT, PATH, &[], body).map_err(context)?;
     Ok(Output { stderr, ..Output::line("Configuration updated!") })
 }
 
@@ -68,7 +68,7 @@ fn warnings(document: &Map<String, Value>) -> String {
     let keys = keys.chain(config.flat_map(Map::keys).map(|key| (key, &settings[..])));
     let unknown = keys.filter(|(key, known)| !known.iter().any(|known| same(key, known)));
     let warning = |(key, known): (&String, &[&str])| match nearest(key, known.iter().copied()) {
-        Some(meant) => format!("Warning: the key {key:?} has no effect; did you mean {meant:?}?\n"),
+        Some(suggestion) => format!("Warning: the key {key:?} has no effect; did you mean {suggestion:?}?\n"),
         None => format!("Warning: the key {key:?} has no effect; remove it\n"),
     };
     unknown.map(warning).collect()

@@ -3,7 +3,7 @@
 use super::envoy::{grpc_url, setting};
 use crate::cli::args::text;
 use crate::cli::client::{self, Client, Options};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use serde_json::{Value, json};
@@ -32,20 +32,23 @@ pub(super) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let options = world.client_options(matches)?;
-    let own = setting(matches, world, "grpc-ca-file", "CONSUL_GRPC_CACERT").map(PathBuf::from);
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let options = environment.client_options(matches)?;
+    let own = setting(matches, environment, "grpc-ca-file", "CONSUL_GRPC_CACERT").map(PathBuf::from);
     let authorities = if own.is_some() { own.as_slice() } else { options.ca_files() };
     if let Some(name) =
-        options.remote_name().filter(|_| setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR").is_none())
+        options.remote_name().filter(|_| setting(matches, environment, "grpc-addr", "CONSUL_GRPC_ADDR").is_none())
     {
-        return Err(Failure::Usage(format!("Give the agent's gRPC port too, as in -grpc-addr=https://{name}:8503")));
+        return Err(CommandError::Usage(format!(
+            "Give the agent's gRPC port too, as in -grpc-addr=https://{name}:8503"
+        )));
     }
-    let mut url = grpc_url(matches, world, &Client::new(options.clone())?, !authorities.is_empty(), own.is_some())?;
+    let mut url =
+        grpc_url(matches, environment, &Client::new(options.clone())?, !authorities.is_empty(), own.is_some())?;
     if own.is_some() && !url.contains("://") {
         url.insert_str(0, "https://");
     }
-    let server = server(&url, authorities, &options).map_err(|error| Failure::Usage(error.to_string()))?;
+    let server = server(&url, authorities, &options).map_err(|error| CommandError::Usage(error.to_string()))?;
     let mut node = json!({"id": "grpc-client"});
     if !options.token().is_empty() {
         // The file cannot set a header.

@@ -1,10 +1,10 @@
 //! `connect proxy`: the sidecar's proxy, with Consul's flags.
 
 use super::envoy::{setting, sidecar_of};
-use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{self, Flags};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_catalog::mesh::{Proxy, Upstream};
 use lictor_config::flags::switch;
@@ -40,24 +40,24 @@ pub(super) fn arguments(command: Command) -> Command {
     client::server_options(command.args(sidecar::proxy_flags())).after_help(EXAMPLE)
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let flags = Flags { matches, env: |_| None };
     let settings = flags.proxy_settings()?;
     let log_config = flags.log()?;
-    let given = |flag, variable| setting(matches, world, flag, variable);
+    let given = |flag, variable| setting(matches, environment, flag, variable);
     let proxy_id = given("proxy-id", "CONNECT_PROXY_ID");
     let sidecar_for = given("sidecar-for", "CONNECT_SIDECAR_FOR");
     let is_registered = proxy_id.is_some() || sidecar_for.is_some();
-    if is_on(matches, "register") && (is_registered || word(matches, "listen").is_none()) {
-        return Err(Failure::Usage("-register may only be specified with -service and -listen".to_owned()));
+    if is_on(matches, "register") && (is_registered || flag_value(matches, "listen").is_none()) {
+        return Err(CommandError::Usage("-register may only be specified with -service and -listen".to_owned()));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let (mesh, service) = match (proxy_id, sidecar_for) {
         (Some(id), _) => (MeshProxy::Registered(id), None),
         (None, Some(service)) => (MeshProxy::Registered(sidecar_of(&client, service)?), None),
         (None, None) => described(matches)?,
     };
-    let _log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
+    let _log = log::start_on_stderr(&log_config).map_err(CommandError::Refused)?;
     for flag in DESCRIPTION_FLAGS.iter().filter(|flag| is_registered && matches.contains_id(flag)) {
         tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
     }
@@ -67,16 +67,16 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 /// The proxy of `-service`, and what is registered for it.
-fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Failure> {
-    let usage = |text: &str| Failure::Usage(text.to_owned());
-    let service = word(matches, "service").ok_or_else(|| usage("give -sidecar-for, -proxy-id or -service"))?;
-    let upstreams = words(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
+fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), CommandError> {
+    let usage = |text: &str| CommandError::Usage(text.to_owned());
+    let service = flag_value(matches, "service").ok_or_else(|| usage("give -sidecar-for, -proxy-id or -service"))?;
+    let upstreams = flag_values(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
     let name = format!("{service}-proxy");
     let mut proxy = Proxy { upstreams, ..Proxy::default() };
     proxy.destination_service_name = service;
     let mut address = String::new();
     let mut port = 0;
-    match (word(matches, "listen"), word(matches, "service-addr")) {
+    match (flag_value(matches, "listen"), flag_value(matches, "service-addr")) {
         (Some(listen), Some(local)) => {
             (proxy.local_service_address, proxy.local_service_port) = host_and_port("service-addr", &local)?;
             let (host, listen_port) = host_and_port("listen", &listen)?;
@@ -89,7 +89,7 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Fa
         (None, _) if proxy.upstreams.is_empty() => return Err(usage("Nothing to do: give -upstream or -listen")),
         (None, _) => {}
     }
-    let id = word(matches, "register-id").map_or_else(|| name.clone(), |suffix| format!("{name}-{suffix}"));
+    let id = flag_value(matches, "register-id").map_or_else(|| name.clone(), |suffix| format!("{name}-{suffix}"));
     if !is_on(matches, "register") {
         let kind = KIND.to_owned();
         let registration = Registration { kind, id, service: name, address, port, proxy, ..Registration::default() };
@@ -104,28 +104,28 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Fa
         checks: vec!["none".to_owned()],
         ..ServiceOptions::default()
     };
-    let definition = Definition::new(fields, &options, "").map_err(|error| Failure::Usage(error.to_string()))?;
+    let definition = Definition::new(fields, &options, "").map_err(|error| CommandError::Usage(error.to_string()))?;
     Ok((MeshProxy::Registered(id), Some(definition)))
 }
 
-fn host_and_port(flag: &str, text: &str) -> Result<(String, u16), Failure> {
+fn host_and_port(flag: &str, text: &str) -> Result<(String, u16), CommandError> {
     let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
     let port = port.parse().ok().filter(|port| *port != 0);
     let port =
-        port.ok_or_else(|| Failure::Usage(format!("-{flag}: {text:?} does not end in a port from 1 to 65535")))?;
+        port.ok_or_else(|| CommandError::Usage(format!("-{flag}: {text:?} does not end in a port from 1 to 65535")))?;
     Ok((host.trim_matches(['[', ']']).to_owned(), port))
 }
 
-fn bind_ip(flag: &str, text: &str, host: &str, default: Ipv4Addr) -> Result<IpAddr, Failure> {
+fn bind_ip(flag: &str, text: &str, host: &str, default: Ipv4Addr) -> Result<IpAddr, CommandError> {
     match host {
         "" => Ok(default.into()),
         "localhost" => Ok(Ipv4Addr::LOCALHOST.into()),
-        _ => host.parse().ok().ok_or_else(|| Failure::Usage(format!("-{flag}={text}: {host:?} is no IP address"))),
+        _ => host.parse().ok().ok_or_else(|| CommandError::Usage(format!("-{flag}={text}: {host:?} is no IP address"))),
     }
 }
 
-fn upstream(text: &str) -> Result<Upstream, Failure> {
-    let form = || Failure::Usage(format!("-upstream={text}: write NAME:PORT, NAME:IP:PORT or NAME.query:PORT"));
+fn upstream(text: &str) -> Result<Upstream, CommandError> {
+    let form = || CommandError::Usage(format!("-upstream={text}: write NAME:PORT, NAME:IP:PORT or NAME.query:PORT"));
     let (name, address) = text.split_once(':').ok_or_else(form)?;
     let (name, kind) = match name.split_once('.').unwrap_or((name, "")) {
         ("", _) => return Err(form()),

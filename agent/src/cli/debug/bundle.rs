@@ -1,7 +1,7 @@
 //! The directory of a recording, and the archive made from it. Only their owner can read them.
 
 use crate::cli::os;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lictor_base::cause::cause;
@@ -18,9 +18,9 @@ pub(super) struct Bundle {
     archive: Option<PathBuf>,
 }
 
-fn with_ending(name: &OsString, ending: &str) -> OsString {
+fn with_suffix(name: &OsString, suffix: &str) -> OsString {
     let mut name = name.clone();
-    name.push(ending);
+    name.push(suffix);
     name
 }
 
@@ -28,9 +28,9 @@ impl Bundle {
     /// Creates the directory. Existing files are never touched.
     ///
     /// # Errors
-    /// [`Failure::Refused`] with the reason.
-    pub(super) fn create(output: &Path, archive: bool) -> Result<Self, Failure> {
-        let refused = |problem: String| Failure::Refused(format!("Capture validation failed: {problem}"));
+    /// [`CommandError::Refused`] with the reason.
+    pub(super) fn create(output: &Path, archive: bool) -> Result<Self, CommandError> {
+        let refused = |problem: String| CommandError::Refused(format!("Capture validation failed: {problem}"));
         let Some(given) = output.file_name() else {
             return Err(refused(format!("{} names no directory to be made", output.display())));
         };
@@ -38,7 +38,7 @@ impl Bundle {
         let name = given.to_str().and_then(|name| name.strip_suffix(".tar.gz")).filter(|_| archive);
         let name = name.filter(|name| !name.is_empty()).map_or_else(|| given.to_owned(), OsString::from);
         let directory = output.with_file_name(&name);
-        let archive = archive.then(|| output.with_file_name(with_ending(&name, ".tar.gz")));
+        let archive = archive.then(|| output.with_file_name(with_suffix(&name, ".tar.gz")));
         if let Some(archive) = archive.as_ref().filter(|archive| archive.exists()) {
             return Err(refused(format!("output archive already exists: {}", archive.display())));
         }
@@ -60,7 +60,7 @@ impl Bundle {
     }
 
     /// The path that the user gets in the end.
-    pub(super) fn place(&self) -> &Path {
+    pub(super) fn output_path(&self) -> &Path {
         self.archive.as_ref().unwrap_or(&self.directory)
     }
 
@@ -79,7 +79,7 @@ impl Bundle {
     /// Errors of reading and writing. Then the directory stays, and there is no archive.
     pub(super) fn finish(&self) -> io::Result<()> {
         let Some(archive) = &self.archive else { return Ok(()) };
-        let unfinished = archive.with_file_name(with_ending(&self.name, ".tar.gz.unfinished"));
+        let unfinished = archive.with_file_name(with_suffix(&self.name, ".tar.gz.unfinished"));
         let packed = self.pack(&unfinished).and_then(|()| fs::rename(&unfinished, archive));
         if let Err(error) = packed {
             let _ = fs::remove_file(&unfinished);

@@ -8,7 +8,7 @@ mod record;
 
 use super::client;
 use super::terminal;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use bundle::Bundle;
 use clap::parser::ValueSource;
@@ -53,7 +53,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 /// The options of the command line.
 #[derive(Debug, PartialEq, Eq)]
-struct Wanted {
+struct Settings {
     duration: Duration,
     interval: Duration,
     output: Option<PathBuf>,
@@ -63,9 +63,9 @@ struct Wanted {
     profiles: bool,
 }
 
-impl Wanted {
-    fn read(matches: &ArgMatches) -> Result<Self, Failure> {
-        let invalid = |problem: String| Failure::Usage(format!("Capture validation failed: {problem}"));
+impl Settings {
+    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
+        let invalid = |problem: String| CommandError::Usage(format!("Capture validation failed: {problem}"));
         let span = |name: &str| matches.get_one::<Duration>(name).copied().unwrap_or_default();
         let duration = span("duration");
         let mut interval = span("interval");
@@ -118,7 +118,7 @@ fn list(targets: &[Target]) -> String {
 /// The part of `agent/self` that is needed here.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Myself {
+struct AgentSelf {
     config: Config,
 }
 
@@ -128,57 +128,60 @@ struct Config {
     version: String,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let wanted = Wanted::read(matches)?;
-    let client = world.client(matches)?;
-    let myself: Myself = client
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let settings = Settings::read(matches)?;
+    let client = environment.client(matches)?;
+    let agent_self: AgentSelf = client
         .get("/v1/agent/self", &[])
-        .map_err(Failure::doing("Capture validation failed: error querying target agent"))?;
-    let output = wanted
+        .map_err(CommandError::context("Capture validation failed: error querying target agent"))?;
+    let output = settings
         .output
         .clone()
         .unwrap_or_else(|| PathBuf::from(format!("consul-debug-{}", rfc3339(clock::unix_ms()).replace(':', "-"))));
-    let bundle = Bundle::create(&output, wanted.archive)?;
-    if wanted.profiles {
-        complain(format_args!("[WARN] Unable to capture pprof: {NO_PROFILES}"));
+    let bundle = Bundle::create(&output, settings.archive)?;
+    if settings.profiles {
+        print_warning(format_args!("[WARN] Unable to capture pprof: {NO_PROFILES}"));
     }
-    say("Starting debugger and capturing static information...");
+    print_step("Starting debugger and capturing static information...");
     for (label, value) in [
-        ("Agent Version", myself.config.version.clone()),
-        ("Interval", format_duration(wanted.interval)),
-        ("Duration", format_duration(wanted.duration)),
-        ("Output", bundle.place().display().to_string()),
-        ("Capture", list(&wanted.targets)),
+        ("Agent Version", agent_self.config.version.clone()),
+        ("Interval", format_duration(settings.interval)),
+        ("Duration", format_duration(settings.duration)),
+        ("Output", bundle.output_path().display().to_string()),
+        ("Capture", list(&settings.targets)),
     ] {
-        add(format_args!("{label:>14}: '{value}'"));
+        print_detail(format_args!("{label:>14}: '{value}'"));
     }
-    let recorder = Recorder { client: &client, bundle: &bundle, wanted: &wanted, version: &myself.config.version };
+    let recorder =
+        Recorder { client: &client, bundle: &bundle, settings: &settings, version: &agent_self.config.version };
     let recorded = client.block_on(recorder.record()).and_then(|ended| {
-        if ended == record::Ended::Early {
-            complain("Interrupted: what was captured until now is kept");
+        if ended == record::RecordingEnd::Early {
+            print_warning("Interrupted: what was captured until now is kept");
         }
         bundle.finish()
     });
     recorded.map_err(|error| {
         let left = bundle.directory().display();
         let cause = cause(&error);
-        Failure::Refused(format!("Error writing what was captured: {cause}; what there is of it is left in {left}"))
+        CommandError::Refused(format!(
+            "Error writing what was captured: {cause}; what there is of it is left in {left}"
+        ))
     })?;
-    add(format_args!("Saved debug archive: {}", bundle.place().display()));
+    print_detail(format_args!("Saved debug archive: {}", bundle.output_path().display()));
     Ok(Output::default())
 }
 
 /// Prints a line of its own.
-fn say(line: impl Display) {
+fn print_step(line: impl Display) {
     let _ = writeln!(terminal::stdout(), "==> {line}");
 }
 
 /// Prints a line that belongs to the previous one.
-fn add(line: impl Display) {
+fn print_detail(line: impl Display) {
     let _ = writeln!(terminal::stdout(), "    {line}");
 }
 
-fn complain(line: impl Display) {
+fn print_warning(line: impl Display) {
     let _ = writeln!(terminal::stderr(), "==> {line}");
 }
 
@@ -187,22 +190,22 @@ mod tests {
     use super::*;
     use crate::cli::argv;
 
-    fn wanted(line: &str) -> Result<Wanted, String> {
+    fn settings(line: &str) -> Result<Settings, String> {
         let root = Command::new("lictor").subcommand(arguments(Command::new("debug")));
         let argv = argv::normalise(&root, format!("debug {line}").split_whitespace().map(str::to_owned));
         let matches = root.try_get_matches_from(std::iter::once("lictor".to_owned()).chain(argv)).expect("flags");
-        Wanted::read(matches.subcommand_matches("debug").expect("debug")).map_err(|failure| failure.to_string())
+        Settings::read(matches.subcommand_matches("debug").expect("debug")).map_err(|failure| failure.to_string())
     }
 
     #[test]
     fn what_is_wanted_is_checked_before_anybody_is_asked() {
-        let all = wanted("").expect("defaults");
+        let all = settings("").expect("defaults");
         assert_eq!((all.duration, all.interval), (Duration::from_secs(300), Duration::from_secs(30)));
         assert_eq!((all.targets, all.archive, all.profiles, all.output), (Target::ALL.to_vec(), true, false, None));
         let some =
-            wanted("-capture=logs -capture pprof -capture cluster -capture members -archive=false").expect("some");
+            settings("-capture=logs -capture pprof -capture cluster -capture members -archive=false").expect("some");
         assert_eq!((some.targets, some.archive, some.profiles), (vec![Target::Logs, Target::Members], false, true));
-        let short = wanted("-duration=10s").expect("the least there is");
+        let short = settings("-duration=10s").expect("the least there is");
         assert_eq!((short.duration, short.interval), (Duration::from_secs(10), Duration::from_secs(10)));
         for (line, complaint) in [
             ("-duration=9s", "duration must be at least 10s"),
@@ -211,7 +214,7 @@ mod tests {
             ("-capture=heap", "target not found: heap; there are metrics, logs, host, agent, members"),
             ("-capture=pprof", NO_PROFILES),
         ] {
-            assert_eq!(wanted(line), Err(format!("Capture validation failed: {complaint}")), "{line}");
+            assert_eq!(settings(line), Err(format!("Capture validation failed: {complaint}")), "{line}");
         }
     }
 }

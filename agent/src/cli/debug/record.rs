@@ -2,7 +2,7 @@
 //! the recording.
 
 use super::bundle::Bundle;
-use super::{Wanted, complain, say};
+use super::{Settings, print_step, print_warning};
 use crate::cli::client::{Client, ClientError};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::time::format_duration;
@@ -47,7 +47,7 @@ impl Target {
 
 /// How a recording ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum RecordingEnd {
     InTime,
     /// By a signal.
     Early,
@@ -57,7 +57,7 @@ pub(super) enum Ended {
 pub(super) struct Recorder<'a> {
     pub(super) client: &'a Client,
     pub(super) bundle: &'a Bundle,
-    pub(super) wanted: &'a Wanted,
+    pub(super) settings: &'a Settings,
     pub(super) version: &'a str,
 }
 
@@ -66,33 +66,33 @@ impl Recorder<'_> {
     ///
     /// # Errors
     /// Errors of writing.
-    pub(super) async fn record(&self) -> io::Result<Ended> {
+    pub(super) async fn record(&self) -> io::Result<RecordingEnd> {
         let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM])?;
         let all = async {
-            self.once().await?;
+            self.capture_static().await?;
             if self.wants(Target::Metrics) || self.wants(Target::Logs) {
-                tokio::try_join!(self.by_interval(), self.throughout())?;
+                tokio::try_join!(self.capture_metrics(), self.capture_log())?;
             }
-            Ok(Ended::InTime)
+            Ok(RecordingEnd::InTime)
         };
         tokio::select! {
             ended = all => ended,
-            _ = stop.next() => Ok(Ended::Early),
+            _ = stop.next() => Ok(RecordingEnd::Early),
         }
     }
 
     fn wants(&self, target: Target) -> bool {
-        self.wanted.targets.contains(&target)
+        self.settings.targets.contains(&target)
     }
 
     /// Captures everything that is requested only once.
-    async fn once(&self) -> io::Result<()> {
+    async fn capture_static(&self) -> io::Result<()> {
         let index = serde_json::json!({
             "Version": 1,
             "AgentVersion": self.version,
-            "Interval": format_duration(self.wanted.interval),
-            "Duration": format_duration(self.wanted.duration),
-            "Targets": self.wanted.targets.iter().map(|target| target.name()).collect::<Vec<_>>(),
+            "Interval": format_duration(self.settings.interval),
+            "Duration": format_duration(self.settings.duration),
+            "Targets": self.settings.targets.iter().map(|target| target.name()).collect::<Vec<_>>(),
         });
         self.bundle.file("index.json")?.write_all(format!("{index:#}\n").as_bytes())?;
         for (target, file, path) in [
@@ -102,43 +102,43 @@ impl Recorder<'_> {
             (None, "listpeers.json", "/v1/operator/raft/configuration"),
         ] {
             if target.is_none_or(|target| self.wants(target)) {
-                match self.ask(path).await {
+                match self.get(path).await {
                     Ok(body) => self.bundle.file(file)?.write_all(&body)?,
-                    Err(error) => complain(format_args!("{file} could not be captured: {error}")),
+                    Err(error) => print_warning(format_args!("{file} could not be captured: {error}")),
                 }
             }
         }
         Ok(())
     }
 
-    async fn ask(&self, path: &str) -> Result<Vec<u8>, ClientError> {
-        let answer = self.client.send(reqwest::Method::GET, path, &[("pretty", String::new())], Vec::new()).await?;
-        if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
+    async fn get(&self, path: &str) -> Result<Vec<u8>, ClientError> {
+        let response = self.client.send(reqwest::Method::GET, path, &[("pretty", String::new())], Vec::new()).await?;
+        if response.status == 200 { Ok(response.body.into()) } else { Err(response.into()) }
     }
 
     /// Captures the metrics at each interval, as a sequence of JSON objects.
-    async fn by_interval(&self) -> io::Result<()> {
-        let Wanted { duration, interval: length, .. } = self.wanted;
+    async fn capture_metrics(&self) -> io::Result<()> {
+        let Settings { duration, interval: length, .. } = self.settings;
         let last = duration.as_nanos() / length.as_nanos().max(1);
-        let mut beat = interval(*length);
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = interval(*length);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let intervals = async {
             let mut file = if self.wants(Target::Metrics) { Some(self.bundle.file("metrics.json")?) } else { None };
             for number in 0..=last {
-                beat.tick().await;
+                ticker.tick().await;
                 if number == 0 {
-                    say(format_args!("Beginning capture interval {} ({number})", now()));
+                    print_step(format_args!("Beginning capture interval {} ({number})", now()));
                 }
                 if let Some(file) = &mut file {
-                    match self.ask("/v1/agent/metrics").await {
+                    match self.get("/v1/agent/metrics").await {
                         Ok(body) => file.write_all(&body).and_then(|()| file.write_all(b"\n"))?,
                         Err(error) => {
-                            complain(format_args!("Capture failed {} ({number}): {error}", now()));
+                            print_warning(format_args!("Capture failed {} ({number}): {error}", now()));
                             continue;
                         }
                     }
                 }
-                say(format_args!("Capture successful {} ({number})", now()));
+                print_step(format_args!("Capture successful {} ({number})", now()));
             }
             Ok(())
         };
@@ -146,24 +146,24 @@ impl Recorder<'_> {
     }
 
     /// Captures the log as it is written. If the agent is lost, the recorder tries again after each interval.
-    async fn throughout(&self) -> io::Result<()> {
+    async fn capture_log(&self) -> io::Result<()> {
         let query = [("loglevel", "TRACE".to_owned())];
         let following = async {
             let mut file = if self.wants(Target::Logs) { self.bundle.file("consul.log")? } else { return Ok(()) };
             loop {
                 match self.client.open("/v1/agent/monitor", &query).await {
                     Ok(mut response) => {
-                        while let Ok(Some(piece)) = response.chunk().await {
-                            file.write_all(&piece)?;
+                        while let Ok(Some(chunk)) = response.chunk().await {
+                            file.write_all(&chunk)?;
                         }
-                        complain("The agent ended its log, or was lost; it is looked for again");
+                        print_warning("The agent ended its log, or was lost; it is looked for again");
                     }
-                    Err(error) => complain(format_args!("consul.log could not be captured: {error}")),
+                    Err(error) => print_warning(format_args!("consul.log could not be captured: {error}")),
                 }
-                sleep(self.wanted.interval).await;
+                sleep(self.settings.interval).await;
             }
         };
-        timeout(self.wanted.duration, following).await.unwrap_or(Ok(()))
+        timeout(self.settings.duration, following).await.unwrap_or(Ok(()))
     }
 }
 

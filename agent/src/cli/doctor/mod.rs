@@ -12,7 +12,7 @@ mod service;
 
 use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
@@ -41,18 +41,18 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let args = flags::read(matches)?;
     let mut report = Report::default();
     let is_given =
         agent_flags().iter().any(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine));
     let mut config = if is_given { machine::load(args, &mut report) } else { None };
-    let mut client = connect(matches, world, config.as_ref())?;
+    let mut client = connect(matches, environment, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
     if agent::is_absent(&troubles) && !is_given && Path::new(PACKAGE_CONFIG).is_dir() {
         config = machine::load(AgentArgs { paths: vec![PACKAGE_CONFIG.into()], ..AgentArgs::default() }, &mut report);
-        client = connect(matches, world, config.as_ref())?;
+        client = connect(matches, environment, config.as_ref())?;
         troubles = agent::troubles(&client);
     }
     let is_running = !agent::is_absent(&troubles);
@@ -89,13 +89,13 @@ fn agent_flags() -> Vec<Arg> {
 }
 
 /// A client for the agent that flags and environment name, or else for the one that runs with this configuration.
-fn connect(matches: &ArgMatches, world: &World, config: Option<&Resolved>) -> Result<Client, Failure> {
+fn connect(matches: &ArgMatches, environment: &Environment, config: Option<&Resolved>) -> Result<Client, CommandError> {
     let configured = |variable: &str| match variable {
         "CONSUL_HTTP_ADDR" => http_address(config?),
         "CONSUL_CACERT" => Some(config?.tls.https.ca_file.as_ref().filter(|file| file.is_file())?.to_str()?.to_owned()),
         _ => None,
     };
-    let env = |variable: &str| (world.env)(variable).or_else(|| configured(variable));
+    let env = |variable: &str| (environment.env)(variable).or_else(|| configured(variable));
     Ok(Client::new(Options::read(matches, &env)?)?)
 }
 

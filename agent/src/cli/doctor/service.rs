@@ -81,14 +81,14 @@ struct Catalog {
 impl Catalog {
     fn read(client: &Client, name: &str) -> Result<Self, ClientError> {
         let path = format!("/v1/health/service/{}", client::escape(name));
-        let answer = client.ask(reqwest::Method::GET, &path, &[("stale", String::new())], Vec::new())?;
-        if answer.status != 200 {
-            return Err(answer.into());
+        let response = client.send_blocking(reqwest::Method::GET, &path, &[("stale", String::new())], Vec::new())?;
+        if response.status != 200 {
+            return Err(response.into());
         }
         Ok(Self {
-            instances: client.parse(&answer.body)?,
-            is_filtered: answer.is_filtered(),
-            has_leader: answer.header("x-consul-knownleader") == Some("true"),
+            instances: client.parse(&response.body)?,
+            is_filtered: response.is_filtered(),
+            has_leader: response.header("x-consul-knownleader") == Some("true"),
         })
     }
 
@@ -196,10 +196,15 @@ fn may_read(client: &Client, name: &str) -> bool {
         {"Resource": "service", "Segment": name, "Access": "read"},
         {"Resource": "node", "Segment": "", "Access": "read"},
     ]);
-    match client.ask(reqwest::Method::POST, "/v1/internal/acl/authorize", &[], request.to_string().into_bytes()) {
+    match client.send_blocking(
+        reqwest::Method::POST,
+        "/v1/internal/acl/authorize",
+        &[],
+        request.to_string().into_bytes(),
+    ) {
         // ACLs are disabled.
-        Ok(answer) if answer.status == 401 => true,
-        Ok(answer) => client.parse::<Vec<Decision>>(&answer.body).is_ok_and(|all| all.iter().all(|one| one.allow)),
+        Ok(response) if response.status == 401 => true,
+        Ok(response) => client.parse::<Vec<Decision>>(&response.body).is_ok_and(|all| all.iter().all(|one| one.allow)),
         Err(_) => false,
     }
 }
@@ -216,7 +221,9 @@ fn registration(client: &Client, name: &str) -> Finding {
     let known: BTreeMap<String, IgnoredAny> =
         client.get("/v1/catalog/services", &[("stale", String::new())]).unwrap_or_default();
     let remedy = match nearest(name, known.keys().map(String::as_str)) {
-        Some(meant) => format!("Did you mean {meant:?}? Otherwise register it with `lictor services register`."),
+        Some(suggestion) => {
+            format!("Did you mean {suggestion:?}? Otherwise register it with `lictor services register`.")
+        }
         None => {
             "Register it with `lictor services register`. If you did, run `lictor doctor` on that machine.".to_owned()
         }

@@ -3,11 +3,11 @@
 mod instance;
 mod report;
 
-use super::args::{is_on, texts, word, words};
+use super::args::{flag_value, flag_values, is_on, texts};
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
-use super::verb::{Failure, Output, World};
-use super::watch::{self, Seen, Wanted};
+use super::verb::{CommandError, Environment, Output};
+use super::watch::{self, WatchQuery, WatchState};
 use super::{terminal, troubles};
 use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
@@ -64,7 +64,7 @@ impl Selection {
         let Some(service) = self.service.as_ref().filter(|_| !instances.is_empty()) else { return Vec::new() };
         let shown: BTreeSet<_> = instances.iter().flat_map(|one| [(&*one.node, &*one.id), (&*one.node, "")]).collect();
         let read = votes::of_service(client, service)
-            .inspect_err(|error| watch::complain(&format!("Warning: cannot read the votes of monitors: {error}")));
+            .inspect_err(|error| watch::warn(&format!("Warning: cannot read the votes of monitors: {error}")));
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
     }
 
@@ -79,7 +79,7 @@ impl Selection {
             && !instances.is_empty()
             && let Err(error) = add_times(client, &mut instances)
         {
-            watch::complain(&format!("Warning: cannot read since when the statuses hold: {error}"));
+            watch::warn(&format!("Warning: cannot read since when the statuses hold: {error}"));
         }
         Ok(instances)
     }
@@ -117,20 +117,21 @@ fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, Cl
     }
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let selection = Selection {
         service: matches.get_one("service").cloned(),
-        tags: words(matches, "tag"),
+        tags: flag_values(matches, "tag"),
         only_passing: is_on(matches, "passing"),
     };
-    let wanted = Wanted::list(selection.path());
+    let watched = WatchQuery::list(selection.path());
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
-    let first =
-        client.block_on(watch::poll(&client, &wanted, 0, false)).map_err(Failure::doing("Error reading health"))?;
-    let may_hide = || may_hide_silently(&client, word(matches, "datacenter").is_some());
-    let render = |body: &[u8], is_filtered: bool| -> Result<Output, Failure> {
+    let first = client
+        .block_on(watch::poll(&client, &watched, 0, false))
+        .map_err(CommandError::context("Error reading health"))?;
+    let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
+    let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
         Ok(Report {
             selection: &selection,
@@ -138,25 +139,27 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
             instances,
             is_complete: !is_filtered,
         }
-        .render(format, world.bold))
+        .render(format, environment.bold))
     };
     if !is_on(matches, "watch") {
-        let may_hide = may_hide().map_err(Failure::doing("Error reading the caller's permissions"))?;
+        let may_hide = may_hide().map_err(CommandError::context("Error reading the caller's permissions"))?;
         return render(&first.body, first.is_filtered() || may_hide);
     }
-    let mut seen = Seen::new();
+    let mut state = WatchState::new();
     let mut last = None;
     loop {
-        let body = client.block_on(watch::next(&client, &wanted, &mut seen, false, watch::complain))?;
+        let body = client.block_on(watch::next(&client, &watched, &mut state, false, watch::warn))?;
         // Permissions can change during a watch.
-        let output = render(body.as_bytes(), seen.filtered || may_hide().unwrap_or(true))?;
+        let output = render(body.as_bytes(), state.filtered || may_hide().unwrap_or(true))?;
         if last.as_ref() == Some(&output) {
             continue;
         }
         match print_update(&output, format) {
             Ok(()) => last = Some(output),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Output::default()),
-            Err(error) => return Err(Failure::Refused(format!("Error writing to standard output: {}", cause(&error)))),
+            Err(error) => {
+                return Err(CommandError::Refused(format!("Error writing to standard output: {}", cause(&error))));
+            }
         }
     }
 }

@@ -110,7 +110,7 @@ fn row(Instance { status, retained, id, node, address, port, tags, since, .. }: 
 fn tone(row: &[String]) -> Tone {
     match row.first().map(String::as_str) {
         Some("passing") => Tone::Plain,
-        Some("warning" | "warning, retained") => Tone::Doubtful,
+        Some("warning" | "warning, retained") => Tone::Warning,
         _ => Tone::Bad,
     }
 }

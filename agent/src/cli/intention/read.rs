@@ -1,8 +1,8 @@
 //! `intention check`, `get`, `list` and `match`.
 
 use super::{EXACT_PATH, Intention, PATH, id_path, pair_query};
-use crate::cli::args::{is_on, operands, words};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::args::{flag_values, is_on, operands};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, format, table};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -16,39 +16,43 @@ pub(super) fn check_arguments(command: Command) -> Command {
 }
 
 /// The exit code is 1 for a denial, and so 2 for errors.
-pub(super) fn check(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    Ok(match is_allowed(matches, world) {
+pub(super) fn check(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    Ok(match is_allowed(matches, environment) {
         Ok(true) => Output::line("Allowed"),
         Ok(false) => Output { code: 1, ..Output::line("Denied") },
-        Err(failure) => Output::complaint(failure, 2),
+        Err(failure) => Output::stderr_line(failure, 2),
     })
 }
 
-fn is_allowed(matches: &ArgMatches, world: &World) -> Result<bool, Failure> {
+fn is_allowed(matches: &ArgMatches, environment: &Environment) -> Result<bool, CommandError> {
     #[derive(Deserialize)]
     struct Decision {
         #[serde(rename = "Allowed")]
         allowed: bool,
     }
-    let [source, destination] = &words(matches, "operands")[..] else {
-        return Err(Failure::Usage("Error: command requires exactly two arguments: src and dst".to_owned()));
+    let [source, destination] = &flag_values(matches, "operands")[..] else {
+        return Err(CommandError::Usage("Error: command requires exactly two arguments: src and dst".to_owned()));
     };
-    let decision = world.client(matches)?.get::<Decision>(&format!("{PATH}/check"), &pair_query(source, destination));
-    Ok(decision.map_err(Failure::doing("Error checking the connection"))?.allowed)
+    let decision =
+        environment.client(matches)?.get::<Decision>(&format!("{PATH}/check"), &pair_query(source, destination));
+    Ok(decision.map_err(CommandError::context("Error checking the connection"))?.allowed)
 }
 
-pub(super) fn get(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (path, query, selection) = match &words(matches, "operands")[..] {
+pub(super) fn get(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let (path, query, selection) = match &flag_values(matches, "operands")[..] {
         [id] => (id_path(id), Vec::new(), format!("ID {id:?}")),
         [source, destination] => (
             EXACT_PATH.to_owned(),
             pair_query(source, destination).into(),
             format!("source {source:?} and destination {destination:?}"),
         ),
-        _ => return Err(Failure::Usage("command requires exactly 1 or 2 arguments".to_owned())),
+        _ => return Err(CommandError::Usage("command requires exactly 1 or 2 arguments".to_owned())),
     };
-    let found = world.client(matches)?.find(&path, &query).map_err(Failure::doing("Error reading the intention"))?;
-    let intention = found.ok_or_else(|| Failure::Refused(format!("Intention not found with {selection}")))?;
+    let found = environment
+        .client(matches)?
+        .find(&path, &query)
+        .map_err(CommandError::context("Error reading the intention"))?;
+    let intention = found.ok_or_else(|| CommandError::Refused(format!("Intention not found with {selection}")))?;
     Ok(Output::text(details(intention)))
 }
 
@@ -85,16 +89,16 @@ fn rfc850(rfc3339: &str) -> Option<String> {
     Some(format!("{weekday}, {day:02}-{month:.3}-{year:02} {hour:02}:{minute:02}:{second:02} UTC"))
 }
 
-pub(super) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let doing = Failure::doing("Failed to retrieve the intentions list");
-    let intentions: Vec<Intention> = world.client(matches)?.get(PATH, &[]).map_err(doing)?;
+pub(super) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let context = CommandError::context("Failed to retrieve the intentions list");
+    let intentions: Vec<Intention> = environment.client(matches)?.get(PATH, &[]).map_err(context)?;
     if intentions.is_empty() {
-        return Ok(Output::complaint("There are no intentions.", 2));
+        return Ok(Output::stderr_line("There are no intentions.", 2));
     }
     let row =
         |one: Intention| vec![one.id, one.source_name, one.action, one.destination_name, one.precedence.to_string()];
     let rows: Vec<_> = intentions.into_iter().map(row).collect();
-    Ok(Output::table(table::render(&["ID", "Source", "Action", "Destination", "Precedence"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["ID", "Source", "Action", "Destination", "Precedence"], &rows, environment.bold)))
 }
 
 pub(super) fn match_arguments(command: Command) -> Command {
@@ -105,9 +109,9 @@ pub(super) fn match_arguments(command: Command) -> Command {
     ]))
 }
 
-pub(super) fn matching(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
-    let [name] = &words(matches, "operands")[..] else {
+pub(super) fn matching(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    let [name] = &flag_values(matches, "operands")[..] else {
         return usage("Error: command requires exactly one argument: src or dst");
     };
     let by = match (is_on(matches, "source"), is_on(matches, "destination")) {
@@ -116,9 +120,9 @@ pub(super) fn matching(matches: &ArgMatches, world: &World) -> Result<Output, Fa
         (false, _) => "destination",
     };
     let query = [("by", by.to_owned()), ("name", name.clone())];
-    let doing = Failure::doing("Error matching the connection");
+    let context = CommandError::context("Error matching the connection");
     let found: BTreeMap<String, Option<Vec<Intention>>> =
-        world.client(matches)?.get(&format!("{PATH}/match"), &query).map_err(doing)?;
+        environment.client(matches)?.get(&format!("{PATH}/match"), &query).map_err(context)?;
     let lines = found.into_values().flatten().flatten().map(|one| table::printable(&one.to_string()) + "\n");
     Ok(Output::text(lines.collect::<String>()))
 }

@@ -1,8 +1,8 @@
 //! `intention suggest`: `service-intentions` entries that allow the dependencies that the agents have observed.
 
-use crate::cli::args::{operands, text, word, words};
+use crate::cli::args::{flag_value, flag_values, operands, text};
 use crate::cli::client::{self, Client, ClientError};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_catalog::mesh::WILDCARD;
@@ -129,23 +129,23 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
     Ok((entries, notes))
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let found = suggestions(&world.client(matches)?, words(matches, "operands"));
-    let (entries, mut notes) = found.map_err(Failure::doing("Error reading dependencies and intentions"))?;
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let found = suggestions(&environment.client(matches)?, flag_values(matches, "operands"));
+    let (entries, mut notes) = found.map_err(CommandError::context("Error reading dependencies and intentions"))?;
     if entries.is_empty() {
         notes += "No observed dependency lacks an intention.\n";
     }
     let mut stdout = Vec::new();
     for entry in entries {
         let json = crate::cli::format::json(&entry).stdout;
-        let Some(directory) = word(matches, "dir") else {
+        let Some(directory) = flag_value(matches, "dir") else {
             stdout.extend(json);
             continue;
         };
         let path = Path::new(&directory).join(format!("{}.json", utf8_percent_encode(&entry.name, FILE_NAME)));
         std::fs::create_dir_all(&directory)
             .and_then(|()| std::fs::write(&path, json))
-            .map_err(|error| Failure::Refused(format!("Error writing {}: {}", path.display(), cause(&error))))?;
+            .map_err(|error| CommandError::Refused(format!("Error writing {}: {}", path.display(), cause(&error))))?;
         stdout.extend(format!("{}\n", path.display()).bytes());
     }
     Ok(Output { stdout, stderr: notes, ..Output::default() })

@@ -1,9 +1,9 @@
 //! `intention create` and `delete`.
 
 use super::{EXACT_PATH, Intention, PATH, id_path, pair_query};
-use crate::cli::args::{is_on, operands, texts, words};
+use crate::cli::args::{flag_values, is_on, operands, texts};
 use crate::cli::client::{self, Client};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_base::json::{BadField, Object};
@@ -22,52 +22,53 @@ pub(super) fn create_arguments(command: Command) -> Command {
     ]))
 }
 
-fn usage(problem: impl std::fmt::Display) -> Failure {
-    Failure::Usage(format!("Error: {problem}"))
+fn usage(problem: impl std::fmt::Display) -> CommandError {
+    CommandError::Usage(format!("Error: {problem}"))
 }
 
-pub(super) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(super) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     if is_on(matches, "allow") && is_on(matches, "deny") {
-        return Err(Failure::Usage("Only one of -allow or -deny may be specified.".to_owned()));
+        return Err(CommandError::Usage("Only one of -allow or -deny may be specified.".to_owned()));
     }
-    let bodies = match &words(matches, "operands")[..] {
+    let bodies = match &flag_values(matches, "operands")[..] {
         [] if is_on(matches, "file") => return Err(usage("-file needs at least one file")),
         paths if is_on(matches, "file") => paths.iter().map(|path| from_file(path)).collect::<Result<_, _>>()?,
         [source, destination] => vec![from_flags(matches, source, destination)?],
         _ => return Err(usage("Must specify two arguments: source and destination")),
     };
     let intentions: Vec<Intention> = bodies.iter().map(summary).collect::<Result<_, _>>().map_err(usage)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let mut created = String::new();
     for (intention, body) in intentions.iter().zip(bodies) {
         match store(&client, intention, &body, is_on(matches, "replace")) {
             Ok(true) => created += &format!("Created: {intention}\n"),
             Ok(false) => {}
             Err(failure) if created.is_empty() => return Err(failure),
-            Err(failure) => return Ok(Output { stdout: created.into_bytes(), ..Output::complaint(failure, 1) }),
+            Err(failure) => return Ok(Output { stdout: created.into_bytes(), ..Output::stderr_line(failure, 1) }),
         }
     }
     Ok(Output::text(created))
 }
 
 /// Returns whether the intention is new.
-fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) -> Result<bool, Failure> {
+fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) -> Result<bool, CommandError> {
     let Intention { source_name: source, destination_name: destination, .. } = intention;
     let query = pair_query(source, destination);
     let body = body.to_string().into_bytes();
-    let doing =
-        |action| Failure::doing(format!("Error {action} with source {source:?} and destination {destination:?}"));
+    let context = |action| {
+        CommandError::context(format!("Error {action} with source {source:?} and destination {destination:?}"))
+    };
     let previous = if replace { client.find::<Intention>(EXACT_PATH, &query) } else { Ok(None) };
-    let Some(previous) = previous.map_err(doing("looking up intention for replacement"))? else {
-        let doing = Failure::doing(format!("Error creating intention {:?}", intention.to_string()));
-        return client.expect(Method::POST, PATH, &[], body).map(|_| true).map_err(doing);
+    let Some(previous) = previous.map_err(context("looking up intention for replacement"))? else {
+        let context = CommandError::context(format!("Error creating intention {:?}", intention.to_string()));
+        return client.send_ok(Method::POST, PATH, &[], body).map(|_| true).map_err(context);
     };
     // One that was written as a config entry has no id.
     let replaced = match previous.id.as_str() {
-        "" => client.expect(Method::PUT, EXACT_PATH, &query, body),
-        id => client.expect(Method::PUT, &id_path(id), &[], body),
+        "" => client.send_ok(Method::PUT, EXACT_PATH, &query, body),
+        id => client.send_ok(Method::PUT, &id_path(id), &[], body),
     };
-    replaced.map(|_| false).map_err(doing("replacing intention"))
+    replaced.map(|_| false).map_err(context("replacing intention"))
 }
 
 fn summary(body: &Value) -> Result<Intention, BadField> {
@@ -80,7 +81,7 @@ fn summary(body: &Value) -> Result<Intention, BadField> {
     })
 }
 
-fn from_flags(matches: &ArgMatches, source: &str, destination: &str) -> Result<Value, Failure> {
+fn from_flags(matches: &ArgMatches, source: &str, destination: &str) -> Result<Value, CommandError> {
     let action = if is_on(matches, "deny") { "deny" } else { "allow" };
     let mut body = json!({"SourceType": "consul", "Action": action});
     for (side, target) in [("Source", source), ("Destination", destination)] {
@@ -94,16 +95,16 @@ fn from_flags(matches: &ArgMatches, source: &str, destination: &str) -> Result<V
     }
     let pair = |text: &String| match text.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), Value::from(value))),
-        None => Err(Failure::Usage(format!("-meta={text}: write key=value"))),
+        None => Err(CommandError::Usage(format!("-meta={text}: write key=value"))),
     };
-    let meta = words(matches, "meta").iter().map(pair).collect::<Result<Map<_, _>, _>>()?;
+    let meta = flag_values(matches, "meta").iter().map(pair).collect::<Result<Map<_, _>, _>>()?;
     if !meta.is_empty() {
         body["Meta"] = meta.into();
     }
     Ok(body)
 }
 
-fn from_file(path: &str) -> Result<Value, Failure> {
+fn from_file(path: &str) -> Result<Value, CommandError> {
     let content = std::fs::read(path).map_err(|error| usage(format!("open {path}: {}", cause(&error))))?;
     let body: Value = serde_json::from_slice(&content).map_err(|error| usage(format!("{path}: {error}")))?;
     if body.is_array() {
@@ -115,13 +116,13 @@ fn from_file(path: &str) -> Result<Value, Failure> {
     Ok(body)
 }
 
-pub(super) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let (path, query) = match &words(matches, "operands")[..] {
+pub(super) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let (path, query) = match &flag_values(matches, "operands")[..] {
         [id] => (id_path(id), Vec::new()),
         [source, destination] => (EXACT_PATH.to_owned(), pair_query(source, destination).into()),
-        _ => return Err(Failure::Usage("command requires exactly 1 or 2 arguments".to_owned())),
+        _ => return Err(CommandError::Usage("command requires exactly 1 or 2 arguments".to_owned())),
     };
-    let doing = Failure::doing("Error deleting the intention");
-    world.client(matches)?.expect(Method::DELETE, &path, &query, Vec::new()).map_err(doing)?;
+    let context = CommandError::context("Error deleting the intention");
+    environment.client(matches)?.send_ok(Method::DELETE, &path, &query, Vec::new()).map_err(context)?;
     Ok(Output::line("Intention deleted."))
 }

@@ -1,7 +1,7 @@
 //! `kv delete`: removes a key, or all under a prefix.
 
 use crate::cli::client;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_config::flags::switch;
 
@@ -21,10 +21,10 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
-    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
-    let words = super::words(matches, 1)?;
+    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    let words = super::positional_args(matches, 1)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     let index = matches.get_one::<u64>("modify-index").copied().filter(|index| *index != 0);
     match (on("cas"), on("recurse"), index) {
@@ -39,15 +39,15 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     query.extend(on("recurse").then(|| ("recurse", String::new())));
     query.extend(index.map(|index| ("cas", index.to_string())));
     query.extend(super::fence(matches));
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let what = if on("recurse") { "prefix" } else { "key" };
-    let doing = || Failure::doing(format!("Error! Did not delete {what} {key}"));
-    let body = client.expect(reqwest::Method::DELETE, &super::path(key), &query, Vec::new()).map_err(doing())?;
-    let done: bool = client.parse(&body).map_err(doing())?;
+    let context = || CommandError::context(format!("Error! Did not delete {what} {key}"));
+    let body = client.send_ok(reqwest::Method::DELETE, &super::path(key), &query, Vec::new()).map_err(context())?;
+    let done: bool = client.parse(&body).map_err(context())?;
     match (done, on("recurse")) {
         (true, true) => Ok(Output::line(format_args!("Success! Deleted keys with prefix: {key}"))),
         (true, false) => Ok(Output::line(format_args!("Success! Deleted key: {key}"))),
-        (false, _) if on("cas") => Err(Failure::Refused(format!("Error! Did not delete key {key}: CAS failed"))),
-        (false, _) => Err(Failure::Refused(format!("Error! Did not delete {what} {key}"))),
+        (false, _) if on("cas") => Err(CommandError::Refused(format!("Error! Did not delete key {key}: CAS failed"))),
+        (false, _) => Err(CommandError::Refused(format!("Error! Did not delete {what} {key}"))),
     }
 }

@@ -3,7 +3,7 @@
 use super::Entry;
 use crate::cli::client::{self, BODY_MAX, ClientError};
 use crate::cli::progress::Progress;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::{Deserialize, Serialize};
 
@@ -22,35 +22,35 @@ struct Pair {
     value: Option<String>,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let words = super::words(matches, 1)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let words = super::positional_args(matches, 1)?;
     let prefix = words.first().map_or("", String::as_str);
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let progress = Progress::unbounded("exporting");
     let mut body = Vec::new();
-    let fetched = client.fetch(&super::path(prefix), &[("recurse", String::new())], |piece| {
-        if body.len() + piece.len() > BODY_MAX {
+    let fetched = client.fetch(&super::path(prefix), &[("recurse", String::new())], |chunk| {
+        if body.len() + chunk.len() > BODY_MAX {
             let text = format!("it is longer than {BODY_MAX} bytes: export by longer prefixes, or use snapshot save");
             return Err(std::io::Error::other(text));
         }
-        progress.inc(piece.len() as u64);
-        body.extend_from_slice(piece);
+        progress.inc(chunk.len() as u64);
+        body.extend_from_slice(chunk);
         Ok(())
     });
     progress.finish();
-    let doing = || Failure::doing("Error querying Consul agent");
+    let context = || CommandError::context("Error querying Consul agent");
     let pairs: Vec<Pair> = match fetched {
-        Ok(()) => client.parse(&body).map_err(doing())?,
+        Ok(()) => client.parse(&body).map_err(context())?,
         Err(ClientError::Status { status: 404, .. }) => Vec::new(),
-        Err(error) => return Err(doing()(error)),
+        Err(error) => return Err(context()(error)),
     };
     let entries =
         pairs.into_iter().map(|Pair { key, flags, value }| Entry { key, flags, value: value.unwrap_or_default() });
-    Ok(shown(&entries.collect::<Vec<_>>()))
+    Ok(to_json(&entries.collect::<Vec<_>>()))
 }
 
 /// The entries as JSON, indented with tabs.
-pub(super) fn shown(entries: &[Entry]) -> Output {
+pub(super) fn to_json(entries: &[Entry]) -> Output {
     let mut stdout = Vec::new();
     let format = serde_json::ser::PrettyFormatter::with_indent(b"\t");
     let mut serializer = serde_json::Serializer::with_formatter(&mut stdout, format);
@@ -67,7 +67,7 @@ mod tests {
     fn the_layout_is_consuls() {
         let entry = Entry { key: "a/b".to_owned(), flags: 42, value: "aGVsbG8=".to_owned() };
         let text = "[\n\t{\n\t\t\"key\": \"a/b\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"aGVsbG8=\"\n\t}\n]\n";
-        assert_eq!(String::from_utf8_lossy(&shown(&[entry]).stdout), text);
-        assert_eq!(shown(&[]).stdout, b"[]\n");
+        assert_eq!(String::from_utf8_lossy(&to_json(&[entry]).stdout), text);
+        assert_eq!(to_json(&[]).stdout, b"[]\n");
     }
 }

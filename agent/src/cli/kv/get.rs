@@ -2,7 +2,7 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
@@ -35,15 +35,15 @@ struct Pair {
     lock_index: u64,
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
-    let words = super::words(matches, 1)?;
+    let words = super::positional_args(matches, 1)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     if key.is_empty() && !on("keys") && !on("recurse") {
-        return Err(Failure::Usage("Error! Missing KEY argument".to_owned()));
+        return Err(CommandError::Usage("Error! Missing KEY argument".to_owned()));
     }
     let json = Format::read(matches)? == Format::Json;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let mut query = Vec::new();
     if on("keys") {
         query.push(("keys", String::new()));
@@ -52,18 +52,19 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     } else if on("recurse") {
         query.push(("recurse", String::new()));
     }
-    let doing = || Failure::doing("Error querying Consul agent");
-    let answer = client.ask(reqwest::Method::GET, &super::path(key), &query, Vec::new()).map_err(doing())?;
-    match answer.status {
+    let context = || CommandError::context("Error querying Consul agent");
+    let response =
+        client.send_blocking(reqwest::Method::GET, &super::path(key), &query, Vec::new()).map_err(context())?;
+    match response.status {
         200 if on("keys") => {
-            let keys: Vec<String> = client.parse(&answer.body).map_err(doing())?;
+            let keys: Vec<String> = client.parse(&response.body).map_err(context())?;
             if json {
                 return Ok(format::json(&keys));
             }
             Ok(Output::text(keys.into_iter().fold(String::new(), |all, key| all + &key + "\n")))
         }
         200 => {
-            let pairs: Vec<Pair> = client.parse(&answer.body).map_err(doing())?;
+            let pairs: Vec<Pair> = client.parse(&response.body).map_err(context())?;
             if json {
                 return Ok(format::json(&pairs));
             }
@@ -76,8 +77,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         }
         404 if json && (on("keys") || on("recurse")) => Ok(format::json(&[(); 0])),
         404 if on("keys") || on("recurse") => Ok(Output::default()),
-        404 => Err(Failure::Refused(format!("Error! No key exists at: {key}"))),
-        _ => Err(doing()(answer.into())),
+        404 => Err(CommandError::Refused(format!("Error! No key exists at: {key}"))),
+        _ => Err(context()(response.into())),
     }
 }
 
@@ -107,8 +108,8 @@ fn plain(pairs: &[Pair], base64: bool, keys: bool) -> Vec<u8> {
 /// Pads the labels to the longest one plus six spaces.
 fn detailed(pairs: &[Pair], base64: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    for (place, pair) in pairs.iter().enumerate() {
-        if place > 0 {
+    for (position, pair) in pairs.iter().enumerate() {
+        if position > 0 {
             out.push(b'\n');
         }
         let session = pair.session.as_deref().filter(|session| !session.is_empty()).unwrap_or("-");

@@ -6,7 +6,7 @@
 use super::Entry;
 use crate::cli::client;
 use crate::cli::progress::Progress;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{Object, same};
 use lictor_base::nearest::nearest;
@@ -31,14 +31,14 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let words = super::words(matches, 1)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let words = super::positional_args(matches, 1)?;
     let data = super::argument(words.first().map_or("-", String::as_str))?;
     let prefix = matches.get_one::<String>("prefix").map_or("", String::as_str);
     let entries = entries(&data, prefix)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
-    let mut told = String::new();
+    let mut report = String::new();
     let mut failed = None;
     for batch in batches(&entries) {
         if let Err(failure) = write(&client, batch) {
@@ -46,32 +46,34 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
             break;
         }
         progress.inc(batch.iter().map(size).sum::<usize>() as u64);
-        told.extend(batch.iter().map(|entry| format!("Imported: {}\n", entry.key)));
+        report.extend(batch.iter().map(|entry| format!("Imported: {}\n", entry.key)));
     }
     progress.finish();
     Ok(match failed {
-        None => Output::text(told),
-        Some(failure) => Output { stdout: told.into_bytes(), ..Output::complaint(failure, 1) },
+        None => Output::text(report),
+        Some(failure) => Output { stdout: report.into_bytes(), ..Output::stderr_line(failure, 1) },
     })
 }
 
 /// The entries to write. All of them are checked before the first is written.
-fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, Failure> {
-    let refuse = |problem: String| Failure::Usage(format!("Cannot unmarshal data: {problem}"));
+fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, CommandError> {
+    let refuse = |problem: String| CommandError::Usage(format!("Cannot unmarshal data: {problem}"));
     let text = decode(data).map_err(|error| refuse(error.to_string()))?;
     let rows: Value = serde_json::from_str(&text).map_err(|error| refuse(error.to_string()))?;
     let Value::Array(rows) = rows else {
         return Err(refuse("it is no list of keys, such as kv export and /v1/kv/?recurse give".to_owned()));
     };
-    let entry = |(place, row): (usize, &Value)| {
-        let mut entry = entry(row).map_err(|problem| refuse(format!("entry {}: {problem}", place + 1)))?;
+    let entry = |(position, row): (usize, &Value)| {
+        let mut entry = entry(row).map_err(|problem| refuse(format!("entry {}: {problem}", position + 1)))?;
         match prefix.trim_matches('/') {
             "" => {}
             prefix => entry.key = format!("{prefix}/{}", entry.key.trim_start_matches('/')),
         }
         match base64(&entry.value) {
             Ok(_) => Ok(entry),
-            Err(error) => Err(Failure::Usage(format!("Error base 64 decoding value for key {}: {error}", entry.key))),
+            Err(error) => {
+                Err(CommandError::Usage(format!("Error base 64 decoding value for key {}: {error}", entry.key)))
+            }
         }
     };
     rows.iter().enumerate().map(entry).collect()
@@ -121,18 +123,18 @@ fn batches(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
     })
 }
 
-fn write(client: &client::Client, batch: &[Entry]) -> Result<(), Failure> {
+fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
     let key = &batch[0].key;
-    let doing = || Failure::doing(format!("Error! Failed writing data for key {key}"));
+    let context = || CommandError::context(format!("Error! Failed writing data for key {key}"));
     if let [entry] = batch {
         let query = [("flags", entry.flags.to_string())];
         let value = base64(&entry.value).unwrap_or_default();
         let path = format!("/v1/kv/{}", client::escape(key));
-        return client.expect(reqwest::Method::PUT, &path, &query, value).map(drop).map_err(doing());
+        return client.send_ok(reqwest::Method::PUT, &path, &query, value).map(drop).map_err(context());
     }
     let operation = |Entry { key, flags, value }: &Entry| json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}});
     let body = Value::from_iter(batch.iter().map(operation)).to_string().into_bytes();
-    client.expect(reqwest::Method::PUT, "/v1/txn", &[], body).map(drop).map_err(doing())
+    client.send_ok(reqwest::Method::PUT, "/v1/txn", &[], body).map(drop).map_err(context())
 }
 
 /// Data from files and pipes: see [`crate::malformed`].
@@ -148,7 +150,7 @@ pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
     assert!(left.is_empty(), "every key is in a batch");
     survives(
         &accepted,
-        |entries| super::export::shown(entries).stdout,
+        |entries| super::export::to_json(entries).stdout,
         |bytes| entries(bytes, "").map_err(|failure| failure.to_string()),
     );
     Ok(())
@@ -174,9 +176,9 @@ mod tests {
         check("[]", "", "");
         check(r#"[{"key":"a/","flags":7,"value":"MQ=="},{"key":"/b//c"}]"#, "", "a/=MQ== 7, /b//c= 0");
         check(r#"[{"key":"a"}]"#, "/x/y/", "x/y/a= 0");
-        let answer =
+        let response =
             r#"[{"LockIndex":0,"Key":"a","Flags":3,"Value":null,"CreateIndex":7,"ModifyIndex":9,"Session":"s"}]"#;
-        check(answer, "", "a= 3");
+        check(response, "", "a= 3");
         check("\u{feff}[{\"key\":\"a\",\"comment\":\"mine\"}]", "", "a= 0");
         check("[{", "", "Cannot unmarshal data: EOF");
         check("{}", "", "Cannot unmarshal data: it is no list of keys");

@@ -6,7 +6,7 @@ pub(crate) mod get;
 pub(crate) mod import;
 pub(crate) mod put;
 
-use super::verb::Failure;
+use super::verb::CommandError;
 use super::{client, data};
 use serde::Serialize;
 
@@ -24,12 +24,12 @@ fn path(key: &str) -> String {
 }
 
 /// The positional arguments, at most `most` of them.
-fn words(matches: &clap::ArgMatches, most: usize) -> Result<Vec<String>, Failure> {
+fn positional_args(matches: &clap::ArgMatches, most: usize) -> Result<Vec<String>, CommandError> {
     let words: Vec<String> = matches.get_many("words").into_iter().flatten().cloned().collect();
     if words.len() > most {
         let flag = words.iter().skip(1).find(|word| word.starts_with('-') && word.len() > 1);
         let hint = flag.map_or_else(String::new, |flag| format!("; flags such as {flag} go before the key"));
-        return Err(Failure::Usage(format!("Too many arguments (expected {most}, got {}){hint}", words.len())));
+        return Err(CommandError::Usage(format!("Too many arguments (expected {most}, got {}){hint}", words.len())));
     }
     Ok(words)
 }
@@ -52,6 +52,6 @@ fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {
 }
 
 /// The data that an argument gives.
-fn argument(word: &str) -> Result<Vec<u8>, Failure> {
-    data::given(word).map_err(|unread| Failure::Usage(format!("Error! {unread}")))
+fn argument(word: &str) -> Result<Vec<u8>, CommandError> {
+    data::given(word).map_err(|error| CommandError::Usage(format!("Error! {error}")))
 }

@@ -1,7 +1,7 @@
 //! `kv put`: writes one value, optionally only if nothing changed or while a session holds the key.
 
 use crate::cli::client;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -29,12 +29,12 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
-    let words = super::words(matches, 2)?;
+    let words = super::positional_args(matches, 2)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     if key.is_empty() {
-        return Err(Failure::Usage("Error! Missing KEY argument".to_owned()));
+        return Err(CommandError::Usage("Error! Missing KEY argument".to_owned()));
     }
     let mut query = Vec::new();
     query.extend(matches.get_one::<u64>("flags").filter(|flags| **flags != 0).map(|n| ("flags", n.to_string())));
@@ -42,52 +42,52 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let cas = on("cas").then(|| index.unwrap_or_default());
     query.extend(cas.map(|index| ("cas", index.to_string())));
     if cas.is_none() && index.is_some() {
-        return Err(Failure::Usage("Cannot specify -modify-index without -cas!".to_owned()));
+        return Err(CommandError::Usage("Cannot specify -modify-index without -cas!".to_owned()));
     }
     let session = matches.get_one::<String>("session").filter(|id| !id.is_empty());
     if on("acquire") || on("release") {
         let Some(session) = session else {
             let text = "Error! Missing -session (required with -acquire and -release)";
-            return Err(Failure::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         };
         if on("acquire") && on("release") {
-            return Err(Failure::Usage("Error! Cannot specify both -acquire and -release".to_owned()));
+            return Err(CommandError::Usage("Error! Cannot specify both -acquire and -release".to_owned()));
         }
         query.push((if on("acquire") { "acquire" } else { "release" }, session.clone()));
     }
     query.extend(super::fence(matches));
     let value = read_value(words.get(1).map_or("", String::as_str), on("base64"))?;
-    let client = world.client(matches)?;
-    let doing = || Failure::doing("Error! Failed writing data");
-    let body = client.expect(reqwest::Method::PUT, &super::path(key), &query, value).map_err(doing())?;
-    let done: bool = client.parse(&body).map_err(doing())?;
+    let client = environment.client(matches)?;
+    let context = || CommandError::context("Error! Failed writing data");
+    let body = client.send_ok(reqwest::Method::PUT, &super::path(key), &query, value).map_err(context())?;
+    let done: bool = client.parse(&body).map_err(context())?;
     outcome(key, done, on("acquire"), on("release"), cas)
 }
 
 /// `cas` is the index that the key was expected to have.
-fn outcome(key: &str, done: bool, acquire: bool, release: bool, cas: Option<u64>) -> Result<Output, Failure> {
+fn outcome(key: &str, done: bool, acquire: bool, release: bool, cas: Option<u64>) -> Result<Output, CommandError> {
     match (done, acquire, release, cas) {
         (true, true, ..) => Ok(Output::line(format_args!("Success! Lock acquired on: {key}"))),
         (true, _, true, _) => Ok(Output::line(format_args!("Success! Lock released on: {key}"))),
         (true, ..) => Ok(Output::line(format_args!("Success! Data written to: {key}"))),
-        (false, true, ..) => Err(Failure::Refused("Error! Did not acquire lock".to_owned())),
-        (false, _, true, _) => Err(Failure::Refused("Error! Did not release lock".to_owned())),
-        (false, _, _, Some(0)) => Err(Failure::Refused(format!(
+        (false, true, ..) => Err(CommandError::Refused("Error! Did not acquire lock".to_owned())),
+        (false, _, true, _) => Err(CommandError::Refused("Error! Did not release lock".to_owned())),
+        (false, _, _, Some(0)) => Err(CommandError::Refused(format!(
             "Error! Did not write to {key}: CAS performed with index=0 and key already exists."
         ))),
-        (false, _, _, Some(_)) => Err(Failure::Refused(format!("Error! Did not write to {key}: CAS failed"))),
-        (false, ..) => Err(Failure::Refused(format!("Error! Did not write to {key}"))),
+        (false, _, _, Some(_)) => Err(CommandError::Refused(format!("Error! Did not write to {key}: CAS failed"))),
+        (false, ..) => Err(CommandError::Refused(format!("Error! Did not write to {key}"))),
     }
 }
 
-fn read_value(word: &str, base64: bool) -> Result<Vec<u8>, Failure> {
+fn read_value(word: &str, base64: bool) -> Result<Vec<u8>, CommandError> {
     let data = super::argument(word)?;
     if !base64 {
         return Ok(data);
     }
     STANDARD
         .decode(data.trim_ascii())
-        .map_err(|error| Failure::Usage(format!("Error! Cannot base 64 decode data: {error}")))
+        .map_err(|error| CommandError::Usage(format!("Error! Cannot base 64 decode data: {error}")))
 }
 
 #[cfg(test)]

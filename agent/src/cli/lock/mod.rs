@@ -3,15 +3,15 @@
 pub(super) mod hold;
 pub(super) mod slots;
 
-use super::child::{self, Input, Program, Running};
+use super::child::{self, Input, Program, RunningProgram};
 use super::client;
 use super::client::{Client, ClientError};
 use super::os::process::describe_exit;
 use super::terminal;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use hold::{Holder, LockError};
+use hold::{LockError, LockHolder};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use lictor_runtime::os::signals::Signal;
@@ -57,7 +57,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 /// The options of the command line.
-struct Wanted {
+struct Settings {
     prefix: String,
     limit: u32,
     name: String,
@@ -70,10 +70,10 @@ struct Wanted {
     verbose: bool,
 }
 
-impl Wanted {
-    fn read(matches: &ArgMatches) -> Result<Self, Failure> {
+impl Settings {
+    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let on = |name: &str| matches.get_one::<bool>(name).copied();
-        let usage = |text: &str| Failure::Usage(text.to_owned());
+        let usage = |text: &str| CommandError::Usage(text.to_owned());
         let number = |name: &str| matches.get_one::<i64>(name).and_then(|number| u32::try_from(*number).ok());
         let limit = number("n").filter(|limit| *limit > 0);
         let limit = limit.ok_or_else(|| usage("Lock holder limit must be positive"))?;
@@ -94,51 +94,52 @@ impl Wanted {
             retries,
             timeout: timeout.filter(|timeout| !timeout.is_zero()),
             program: Program { words, shell: on("shell") != Some(false), in_agent: false },
-            input: if on("pass-stdin") == Some(true) { Input::Ours } else { Input::Nothing },
+            input: if on("pass-stdin") == Some(true) { Input::Inherit } else { Input::Null },
             child_exit_code: on("child-exit-code") == Some(true),
             verbose: on("verbose") == Some(true),
         })
     }
 
-    fn say(&self, line: impl Display) {
+    fn log(&self, line: impl Display) {
         if self.verbose {
             let _ = writeln!(terminal::stdout(), "{line}");
         }
     }
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let wanted = Wanted::read(matches)?;
-    let client = world.client(matches)?;
-    client.block_on(hold(&client, &wanted))
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let settings = Settings::read(matches)?;
+    let client = environment.client(matches)?;
+    client.block_on(hold(&client, &settings))
 }
 
 /// Creates the session, acquires a slot, runs the program, and releases both in any case.
-async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
-    let Wanted { prefix, limit, .. } = wanted;
+async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandError> {
+    let Settings { prefix, limit, .. } = settings;
     match limit {
-        1 => wanted.say(format_args!("Setting up lock at path: {prefix}/.lock")),
-        _ => wanted.say(format_args!("Setting up semaphore (limit {limit}) at prefix: {prefix}")),
+        1 => settings.log(format_args!("Setting up lock at path: {prefix}/.lock")),
+        _ => settings.log(format_args!("Setting up semaphore (limit {limit}) at prefix: {prefix}")),
     }
     // From here on no signal ends this process before the lock is released.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
     let slots = |session| Slots::new(prefix, *limit, session);
     // The session of a semaphore deletes its contender's key when it ends.
-    let session = serde_json::json!({"Name": wanted.name, "Behavior": if *limit == 1 { "release" } else { "delete" }});
-    let started = Holder::start(client, slots, session, wanted.retries).await;
-    let (mut holder, life) = started.map_err(|error| match error {
-        ClientError::Status { .. } => Failure::doing("Lock setup failed")(error),
-        _ => Failure::doing("Error querying Consul agent")(error),
+    let session =
+        serde_json::json!({"Name": settings.name, "Behavior": if *limit == 1 { "release" } else { "delete" }});
+    let started = LockHolder::start(client, slots, session, settings.retries).await;
+    let (mut holder, lease) = started.map_err(|error| match error {
+        ClientError::Status { .. } => CommandError::context("Lock setup failed")(error),
+        _ => CommandError::context("Error querying Consul agent")(error),
     })?;
     let outcome = {
-        let ended = holder.keep_alive(life);
+        let ended = holder.keep_alive(lease);
         tokio::pin!(ended);
-        wanted.say("Attempting lock acquisition");
+        settings.log("Attempting lock acquisition");
         let acquired = tokio::select! {
             biased;
             _ = signals.next() => None,
             error = &mut ended => Some(Err(error)),
-            acquired = within(wanted.timeout, holder.acquire(|_| ())) => acquired,
+            acquired = within(settings.timeout, holder.acquire(|_| ())) => acquired,
         };
         match acquired {
             Some(Ok(sequencer)) => {
@@ -149,10 +150,10 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
                         error = holder.lost(|_| ()) => error,
                     }
                 };
-                hold_for(wanted, &sequencer, &mut signals, lost).await
+                hold_for(settings, &sequencer, &mut signals, lost).await
             }
             Some(Err(error)) => Err(failed("Lock acquisition failed")(error)),
-            None => Err(Failure::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
+            None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
         }
     };
     if outcome.is_err() {
@@ -162,8 +163,8 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
     }
     let released = holder.release().await;
     match &released {
-        Ok(true) => wanted.say("Cleanup succeeded"),
-        Ok(false) => wanted.say("Cleanup aborted, lock in use"),
+        Ok(true) => settings.log("Cleanup succeeded"),
+        Ok(false) => settings.log("Cleanup aborted, lock in use"),
         Err(_) => {}
     }
     // The first error is the more informative one.
@@ -172,44 +173,48 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
 
 /// Runs the program as long as the lock is held.
 async fn hold_for(
-    wanted: &Wanted,
+    settings: &Settings,
     sequencer: &str,
     signals: &mut Signals,
     lost: impl Future<Output = LockError>,
-) -> Result<Output, Failure> {
-    wanted.say("Starting handler");
+) -> Result<Output, CommandError> {
+    settings.log("Starting handler");
     let variables = [("CONSUL_LOCK_HELD", "true"), ("LICTOR_LOCK_SEQUENCER", sequencer)];
-    let mut running = wanted.program.start(&variables, wanted.input).map_err(failed("Error starting handler"))?;
+    let mut running = settings.program.start(&variables, settings.input).map_err(failed("Error starting handler"))?;
     tokio::pin!(lost);
     let ended = loop {
         tokio::select! {
             biased;
             error = &mut lost => {
-                wanted.say("Lock lost, killing child");
-                stop(wanted, &mut running, Signal::SIGTERM).await?;
+                settings.log("Lock lost, killing child");
+                stop(settings, &mut running, Signal::SIGTERM).await?;
                 return Err(failed("Lock lost")(error));
             }
-            heard = signals.next() => match heard {
+            signal = signals.next() => match signal {
                 Signal::SIGINT | Signal::SIGTERM => {
-                    wanted.say("Shutdown triggered, killing child");
-                    break stop(wanted, &mut running, heard).await?;
+                    settings.log("Shutdown triggered, killing child");
+                    break stop(settings, &mut running, signal).await?;
                 }
                 other => running.signal(other),
             },
-            status = running.ended() => break status.map_err(failed("Error running handler"))?,
+            status = running.wait() => break status.map_err(failed("Error running handler"))?,
         }
     };
-    wanted.say("Child terminated, releasing lock");
+    settings.log("Child terminated, releasing lock");
     if ended.success() {
         return Ok(Output::default());
     }
-    let code = if wanted.child_exit_code { 2 } else { 0 };
-    Ok(Output::complaint(format_args!("Error running handler: {}", describe_exit(ended)), code))
+    let code = if settings.child_exit_code { 2 } else { 0 };
+    Ok(Output::stderr_line(format_args!("Error running handler: {}", describe_exit(ended)), code))
 }
 
-async fn stop(wanted: &Wanted, running: &mut Running, signal: Signal) -> Result<std::process::ExitStatus, Failure> {
+async fn stop(
+    settings: &Settings,
+    running: &mut RunningProgram,
+    signal: Signal,
+) -> Result<std::process::ExitStatus, CommandError> {
     let status = running.stop(signal, GRACE).await.map_err(failed("Error running handler"))?;
-    wanted.say(format_args!("Child terminated: {}", describe_exit(status)));
+    settings.log(format_args!("Child terminated: {}", describe_exit(status)));
     Ok(status)
 }
 
@@ -221,6 +226,6 @@ async fn within<F: Future>(limit: Option<Duration>, future: F) -> Option<F::Outp
     }
 }
 
-fn failed<E: Display>(doing: &'static str) -> impl Fn(E) -> Failure {
-    move |error| Failure::Refused(format!("{doing}: {error}"))
+fn failed<E: Display>(context: &'static str) -> impl Fn(E) -> CommandError {
+    move |error| CommandError::Refused(format!("{context}: {error}"))
 }

@@ -19,7 +19,7 @@ const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Why a prefix cannot be used. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Conflict {
+pub(crate) enum ConflictError {
     #[error("Existing key does not match {use_} use: {key} has flags {flags:#x}; choose another prefix")]
     Use { key: String, use_: &'static str, flags: u64 },
     #[error("semaphore limit conflict (lock: {theirs}, local: {ours}); all holders must give the same -n")]
@@ -65,7 +65,7 @@ pub(super) struct Request {
 
 /// The current holders.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Holding {
+pub(super) struct LockState {
     holders: BTreeSet<String>,
     /// `ModifyIndex` of `.lock`; 0 while there is none.
     index: u64,
@@ -73,7 +73,7 @@ pub(super) struct Holding {
     value: Vec<u8>,
 }
 
-impl Holding {
+impl LockState {
     pub(super) fn value(&self) -> &[u8] {
         &self.value
     }
@@ -126,7 +126,7 @@ impl Slots {
     }
 
     /// Reads all keys that show the holders.
-    pub(super) fn look(&self) -> Request {
+    pub(super) fn read_state(&self) -> Request {
         if self.is_mutex() {
             return Request { method: Method::GET, key: self.lock_key(), query: Vec::new(), body: Vec::new() };
         }
@@ -134,15 +134,15 @@ impl Slots {
         Request { method: Method::GET, key: format!("{}/", self.prefix), query, body: Vec::new() }
     }
 
-    /// Decodes the response to [`Slots::look`].
-    pub(super) fn read(&self, rows: &[Row]) -> Result<Holding, Conflict> {
+    /// Decodes the response to [`Slots::read_state`].
+    pub(super) fn read(&self, rows: &[Row]) -> Result<LockState, ConflictError> {
         let key = self.lock_key();
         let Some(row) = rows.iter().find(|row| row.key == key) else {
-            return Ok(Holding { holders: BTreeSet::new(), index: 0, value: Vec::new() });
+            return Ok(LockState { holders: BTreeSet::new(), index: 0, value: Vec::new() });
         };
         if row.flags != self.flags() {
             let use_ = if self.is_mutex() { "lock" } else { "semaphore" };
-            return Err(Conflict::Use { key, use_, flags: row.flags });
+            return Err(ConflictError::Use { key, use_, flags: row.flags });
         }
         let mut holders: BTreeSet<String> = row.session().map(str::to_owned).into_iter().collect();
         if !self.is_mutex() {
@@ -150,29 +150,29 @@ impl Slots {
             holders.retain(|holder| rows.iter().any(|row| row.session() == Some(holder)));
         }
         let value = row.value.as_ref().filter(|_| self.keeps_value).and_then(|value| STANDARD.decode(value).ok());
-        Ok(Holding { holders, index: row.modify_index, value: value.unwrap_or_default() })
+        Ok(LockState { holders, index: row.modify_index, value: value.unwrap_or_default() })
     }
 
-    fn listed(&self, row: &Row) -> Result<BTreeSet<String>, Conflict> {
+    fn listed(&self, row: &Row) -> Result<BTreeSet<String>, ConflictError> {
         let value = row.value.as_deref().unwrap_or_default();
         if value.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let wrong = |cause: String| Conflict::Value { key: row.key.clone(), cause };
+        let wrong = |cause: String| ConflictError::Value { key: row.key.clone(), cause };
         let json = STANDARD.decode(value).map_err(|error| wrong(error.to_string()))?;
         let list: Holders = serde_json::from_slice(&json).map_err(|error| wrong(error.to_string()))?;
         if list.limit != self.limit {
-            return Err(Conflict::Limit { theirs: list.limit, ours: self.limit });
+            return Err(ConflictError::Limit { theirs: list.limit, ours: self.limit });
         }
         Ok(list.holders.unwrap_or_default().into_keys().collect())
     }
 
-    pub(super) fn is_held(&self, holding: &Holding) -> bool {
-        holding.holders.contains(&self.session)
+    pub(super) fn is_held(&self, state: &LockState) -> bool {
+        state.holders.contains(&self.session)
     }
 
-    pub(super) fn is_free(&self, holding: &Holding) -> bool {
-        holding.holders.len() < self.limit as usize
+    pub(super) fn is_free(&self, state: &LockState) -> bool {
+        state.holders.len() < self.limit as usize
     }
 
     /// Creates the contender's key, which must exist before a slot is taken, and is deleted with the session.
@@ -181,11 +181,11 @@ impl Slots {
     }
 
     /// Takes a free slot. `false`: another session was faster, or the lock's delay after a lost holder is not over.
-    pub(super) fn take(&self, holding: &Holding) -> Request {
+    pub(super) fn take(&self, state: &LockState) -> Request {
         if self.is_mutex() {
-            return self.store(holding.value.clone());
+            return self.store(state.value.clone());
         }
-        self.list(holding, holding.holders.iter().chain([&self.session]))
+        self.list(state, state.holders.iter().chain([&self.session]))
     }
 
     /// Writes the value of a lock with one slot. `false`: another session holds it.
@@ -194,19 +194,19 @@ impl Slots {
     }
 
     /// Releases the slot. `false`: another session was faster.
-    pub(super) fn leave(&self, holding: &Holding) -> Request {
+    pub(super) fn leave(&self, state: &LockState) -> Request {
         if self.is_mutex() {
-            return self.put(self.lock_key(), ("release", self.session.clone()), holding.value.clone());
+            return self.put(self.lock_key(), ("release", self.session.clone()), state.value.clone());
         }
-        self.list(holding, holding.holders.iter().filter(|holder| **holder != self.session))
+        self.list(state, state.holders.iter().filter(|holder| **holder != self.session))
     }
 
     /// Removes the lock's key if it is unused. `false`: another session came meanwhile.
-    pub(super) fn sweep(&self, holding: &Holding) -> Option<Request> {
-        (holding.index > 0 && holding.is_unused() && !self.keeps_value).then(|| Request {
+    pub(super) fn delete_if_unused(&self, state: &LockState) -> Option<Request> {
+        (state.index > 0 && state.is_unused() && !self.keeps_value).then(|| Request {
             method: Method::DELETE,
             key: self.lock_key(),
-            query: vec![("cas", holding.index.to_string())],
+            query: vec![("cas", state.index.to_string())],
             body: Vec::new(),
         })
     }
@@ -216,11 +216,11 @@ impl Slots {
         Request { method: Method::PUT, key, query, body }
     }
 
-    fn list<'a>(&self, holding: &Holding, holders: impl Iterator<Item = &'a String>) -> Request {
+    fn list<'a>(&self, state: &LockState, holders: impl Iterator<Item = &'a String>) -> Request {
         let holders = holders.map(|holder| (holder.clone(), true)).collect();
         let list = Holders { limit: self.limit, holders: Some(holders) };
         let body = serde_json::to_vec(&list).expect("a number and a map from text have JSON");
-        self.put(self.lock_key(), ("cas", holding.index.to_string()), body)
+        self.put(self.lock_key(), ("cas", state.index.to_string()), body)
     }
 }
 
@@ -274,7 +274,7 @@ mod tests {
         let free = slots.read(&[]).expect("nothing is there");
         assert!(slots.is_free(&free) && !slots.is_held(&free));
         assert_eq!(slots.enter(), None);
-        assert_eq!(shown(&slots.look()), "GET p/.lock? ");
+        assert_eq!(shown(&slots.read_state()), "GET p/.lock? ");
         assert_eq!(shown(&slots.take(&free)), "PUT p/.lock?flags=3304740253564472344&acquire=me ");
         let row = |session: &str| {
             rows(&format!(
@@ -286,11 +286,11 @@ mod tests {
         assert_eq!(shown(&slots.leave(&mine)), "PUT p/.lock?flags=3304740253564472344&release=me ");
         let theirs = slots.read(&row("other")).expect("a lock");
         assert!(!slots.is_held(&theirs) && !slots.is_free(&theirs));
-        assert_eq!(slots.sweep(&theirs), None);
+        assert_eq!(slots.delete_if_unused(&theirs), None);
         let released = slots.read(&row("")).expect("a lock");
         assert!(slots.is_free(&released));
-        assert_eq!(shown(&slots.sweep(&released).expect("it is unused")), "DELETE p/.lock?cas=7 ");
-        assert_eq!(slots.sweep(&free), None);
+        assert_eq!(shown(&slots.delete_if_unused(&released).expect("it is unused")), "DELETE p/.lock?cas=7 ");
+        assert_eq!(slots.delete_if_unused(&free), None);
     }
 
     #[test]
@@ -300,13 +300,13 @@ mod tests {
         let free = slots.read(&rows(&row)).expect("a lock");
         assert_eq!(shown(&slots.take(&free)), "PUT k?flags=3304740253564472344&acquire=me v");
         assert_eq!(shown(&slots.leave(&free)), "PUT k?flags=3304740253564472344&release=me v");
-        assert_eq!(slots.sweep(&free), None);
+        assert_eq!(slots.delete_if_unused(&free), None);
     }
 
     #[test]
     fn a_semaphore_is_a_list_of_living_contenders() {
         let slots = Slots::new("p", 2, "me".to_owned());
-        assert_eq!(shown(&slots.look()), "GET p/?recurse= ");
+        assert_eq!(shown(&slots.read_state()), "GET p/?recurse= ");
         let enter = slots.enter().expect("a contender's key");
         assert_eq!(shown(&enter), "PUT p/me?flags=16210313421097356768&acquire=me ");
         let none = slots.read(&semaphore("", &["me"])).expect("an empty list");
@@ -314,11 +314,11 @@ mod tests {
         assert_eq!(shown(&slots.take(&none)), format!("PUT p/.lock?flags=16210313421097356768&cas=9 {list}"));
 
         let full = r#"{"Limit":2,"Holders":{"a":true,"b":true}}"#;
-        let holding = slots.read(&semaphore(full, &["a", "b", "me"])).expect("a list");
-        assert!(!slots.is_free(&holding) && !slots.is_held(&holding));
-        let holding = slots.read(&semaphore(full, &["b", "me"])).expect("a list");
-        assert!(slots.is_free(&holding), "a is no longer a holder, since its key is gone");
-        let take = shown(&slots.take(&holding));
+        let state = slots.read(&semaphore(full, &["a", "b", "me"])).expect("a list");
+        assert!(!slots.is_free(&state) && !slots.is_held(&state));
+        let state = slots.read(&semaphore(full, &["b", "me"])).expect("a list");
+        assert!(slots.is_free(&state), "a is no longer a holder, since its key is gone");
+        let take = shown(&slots.take(&state));
         assert!(take.ends_with(r#" {"Limit":2,"Holders":{"b":true,"me":true}}"#), "{take}");
 
         let held =
@@ -326,9 +326,9 @@ mod tests {
         assert!(slots.is_held(&held) && !slots.is_free(&held));
         let leave = shown(&slots.leave(&held));
         assert!(leave.ends_with(r#"&cas=9 {"Limit":2,"Holders":{"b":true}}"#), "{leave}");
-        assert_eq!(slots.sweep(&held), None);
+        assert_eq!(slots.delete_if_unused(&held), None);
         let dead = slots.read(&semaphore(full, &[])).expect("a list");
-        assert_eq!(shown(&slots.sweep(&dead).expect("all are gone")), "DELETE p/.lock?cas=9 ");
+        assert_eq!(shown(&slots.delete_if_unused(&dead).expect("all are gone")), "DELETE p/.lock?cas=9 ");
     }
 
     #[test]
@@ -338,7 +338,7 @@ mod tests {
         assert!(conflict.to_string().starts_with("Existing key does not match lock use: p/.lock has flags 0xe0f6"));
         let semaphore_of = |limit| Slots::new("p", limit, "me".to_owned());
         let three = semaphore(r#"{"Limit":3,"Holders":null}"#, &[]);
-        assert_eq!(semaphore_of(2).read(&three), Err(Conflict::Limit { theirs: 3, ours: 2 }));
+        assert_eq!(semaphore_of(2).read(&three), Err(ConflictError::Limit { theirs: 3, ours: 2 }));
         assert!(semaphore_of(3).read(&three).is_ok());
         let broken = semaphore_of(2).read(&semaphore("nonsense", &[])).expect_err("no list");
         assert!(broken.to_string().starts_with("lock decoding failed: p/.lock: "), "{broken}");

@@ -1,10 +1,10 @@
 //! `migrate bridge`: starts, shows and ends the bridge that lictor's leader runs.
 
 use super::Verb;
-use crate::cli::args::{is_on, texts, words};
+use crate::cli::args::{flag_values, is_on, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::bridge::Status;
 use lictor_config::flags::switch;
@@ -34,26 +34,26 @@ fn start_arguments(command: Command) -> Command {
     )
 }
 
-fn start(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let connection = world.client_options(matches)?.into_connection(&words(matches, "from"))?;
-    let client = world.client(matches)?;
-    client.expect(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes())?;
-    Ok(shown(&wait(&client, is_known)?))
+fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let connection = environment.client_options(matches)?.into_connection(&flag_values(matches, "from"))?;
+    let client = environment.client(matches)?;
+    client.send_ok(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes())?;
+    Ok(format_status(&wait(&client, is_known)?))
 }
 
 fn status_arguments(command: Command) -> Command {
     client::options(command.arg(format::flag())).after_help("Exits with 2 if the bridge has a problem.")
 }
 
-fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let status = world.client(matches)?.get::<Status>(PATH, &[])?;
-    let output = if matches!(format, Format::Json) { format::json(&status) } else { shown(&status) };
+    let status = environment.client(matches)?.get::<Status>(PATH, &[])?;
+    let output = if matches!(format, Format::Json) { format::json(&status) } else { format_status(&status) };
     Ok(Output { code: if status.problems.is_empty() { 0 } else { 2 }, ..output })
 }
 
-fn confirm(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    world.client(matches)?.expect(Method::PUT, &format!("{PATH}/confirm"), &[], Vec::new())?;
+fn confirm(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    environment.client(matches)?.send_ok(Method::PUT, &format!("{PATH}/confirm"), &[], Vec::new())?;
     Ok(Output::line("The next comparison may remove most mirrors."))
 }
 
@@ -66,18 +66,20 @@ fn is_known(status: &Status) -> bool {
     status.phase != "running" || status.lag_ms.is_some() || !status.problems.is_empty()
 }
 
-fn finish(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let status = wait(&client, is_known)?;
-    let doubt = status.problems.first().or(status.warning.as_ref());
-    if let Some(doubt) = doubt.filter(|_| status.phase == "running" && !is_on(matches, "force")) {
-        return Err(Failure::Refused(format!("The move was not finished: {doubt}. Correct that, or add -force.")));
+    let objection = status.problems.first().or(status.warning.as_ref());
+    if let Some(objection) = objection.filter(|_| status.phase == "running" && !is_on(matches, "force")) {
+        return Err(CommandError::Refused(format!(
+            "The move was not finished: {objection}. Correct that, or add -force."
+        )));
     }
-    client.expect(Method::PUT, &format!("{PATH}/finish"), &[], Vec::new())?;
+    client.send_ok(Method::PUT, &format!("{PATH}/finish"), &[], Vec::new())?;
     let Status { phase, last_error, .. } = wait(&client, |status| status.phase != "finishing")?;
     if phase != "finished" {
         let cause = last_error.unwrap_or_else(|| "the leader has changed; try again".to_owned());
-        return Err(Failure::Refused(format!("The move has not finished, and the bridge is {phase}: {cause}")));
+        return Err(CommandError::Refused(format!("The move has not finished, and the bridge is {phase}: {cause}")));
     }
     Ok(Output::line("The move has finished. Stop Consul's servers, and then run: lictor migrate bridge stop"))
 }
@@ -86,25 +88,25 @@ fn stop_arguments(command: Command) -> Command {
     client::options(command.arg(switch("force", "Stop before the finish, although client agents run lictor")))
 }
 
-fn stop(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     if client.get::<Status>(PATH, &[])?.phase == "running" && !is_on(matches, "force") {
         let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
         if members.iter().any(|member| member["Status"] == 1 && member["Tags"]["role"] != "consul") {
             let effect = "Client agents run lictor, and would lose Consul's services and keys";
-            return Err(Failure::Refused(format!("{effect}: move them back first, or add -force")));
+            return Err(CommandError::Refused(format!("{effect}: move them back first, or add -force")));
         }
     }
-    client.expect(Method::DELETE, PATH, &[], Vec::new())?;
+    client.send_ok(Method::DELETE, PATH, &[], Vec::new())?;
     match wait(&client, |status| status.phase != "stopping")?.last_error {
-        Some(error) => Err(Failure::Refused(format!(
+        Some(error) => Err(CommandError::Refused(format!(
             "The bridge has stopped, but {error}. Start and stop it again once Consul responds."
         ))),
         None => Ok(Output::line("The bridge has stopped.")),
     }
 }
 
-fn wait(client: &Client, is_done: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
+fn wait(client: &Client, is_done: impl Fn(&Status) -> bool) -> Result<Status, CommandError> {
     const UNKNOWN: &str = "The outcome is not known yet; see lictor migrate bridge status";
     let mut failures = 0;
     for _ in 0..POLLS_MAX {
@@ -113,13 +115,13 @@ fn wait(client: &Client, is_done: impl Fn(&Status) -> bool) -> Result<Status, Fa
             Ok(status) if is_done(&status) => return Ok(status),
             Ok(_) => failures = 0,
             Err(error) if error.is_temporary() && failures < FAILURES_MAX => failures += 1,
-            Err(error) => return Err(Failure::doing(UNKNOWN)(error)),
+            Err(error) => return Err(CommandError::context(UNKNOWN)(error)),
         }
     }
-    Err(Failure::Refused(UNKNOWN.to_owned()))
+    Err(CommandError::Refused(UNKNOWN.to_owned()))
 }
 
-fn shown(status: &Status) -> Output {
+fn format_status(status: &Status) -> Output {
     let mut lines = vec![("Bridge", status.phase.clone())];
     lines.extend(status.lag_ms.map(|lag| ("Lag", format!("{}.{} s", lag / 1000, lag % 1000 / 100))));
     if let Some(machines) = &status.machines {

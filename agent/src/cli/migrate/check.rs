@@ -6,7 +6,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::os::host;
 use crate::cli::progress::Progress;
 use crate::cli::validate;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_catalog::Store;
 use lictor_catalog::mesh::Kind;
@@ -52,12 +52,12 @@ struct Rows {
     count: usize,
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
-    let consul = super::consul(matches, world)?;
+    let consul = super::consul(matches, environment)?;
     if consul.is_none() && paths.is_empty() {
-        return Err(Failure::Usage("Give -from ADDRESS, Consul's configuration files, or both".to_owned()));
+        return Err(CommandError::Usage("Give -from ADDRESS, Consul's configuration files, or both".to_owned()));
     }
     let mut findings = Findings::default();
     let args = (!paths.is_empty()).then(|| AgentArgs { paths, ..AgentArgs::default() });
@@ -73,7 +73,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 impl Findings {
-    fn cluster(&mut self, consul: &Client, target: Target<'_>) -> Result<(), Failure> {
+    fn cluster(&mut self, consul: &Client, target: Target<'_>) -> Result<(), CommandError> {
         let datacenters: Vec<String> =
             consul.get("/v1/catalog/datacenters", &[]).map_err(super::reading("the datacenters"))?;
         // The nearest one is the agent's own.
@@ -137,9 +137,9 @@ fn download(consul: &Client, target: Target<'_>) -> Result<Result<Snapshot, snap
         let unpacked = scope.spawn(|| snapshot::unpack(std::io::BufReader::new(reader), target));
         let progress = Progress::unbounded("reading");
         let mut is_refused = false;
-        let fetched = consul.fetch("/v1/snapshot", &[], |piece| {
-            progress.inc(piece.len() as u64);
-            writer.write_all(piece).inspect_err(|_| is_refused = true)
+        let fetched = consul.fetch("/v1/snapshot", &[], |chunk| {
+            progress.inc(chunk.len() as u64);
+            writer.write_all(chunk).inspect_err(|_| is_refused = true)
         });
         progress.finish();
         drop(writer);

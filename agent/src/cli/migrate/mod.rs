@@ -7,7 +7,7 @@ mod verify;
 
 use super::Verb;
 use super::client::{Client, ClientError};
-use super::verb::{Failure, World};
+use super::verb::{CommandError, Environment};
 use clap::{Arg, ArgMatches};
 
 pub(super) const VERBS: &[Verb] = &[
@@ -21,23 +21,23 @@ fn from_flag() -> Arg {
 }
 
 /// For `map_err` of a request to Consul. The client's own advice would name `-http-addr`.
-fn reading(what: &str) -> impl FnOnce(ClientError) -> Failure {
+fn reading(what: &str) -> impl FnOnce(ClientError) -> CommandError {
     move |error| {
         let problem = match error {
             ClientError::Unreachable { address, cause } | ClientError::Broken { address, cause } => {
                 format!("no answer from {address} ({cause}); check the address and scheme of -from, and -client-cert")
             }
             ClientError::NoTls { address } => format!("{address} speaks no TLS; check the port and scheme of -from"),
-            other => return Failure::doing(format!("Error reading {what} of Consul"))(other),
+            other => return CommandError::context(format!("Error reading {what} of Consul"))(other),
         };
-        Failure::Refused(format!("Error reading {what} of Consul: {problem}"))
+        CommandError::Refused(format!("Error reading {what} of Consul: {problem}"))
     }
 }
 
 /// A client for Consul, with the token and the certificates of the other flags.
-fn consul(matches: &ArgMatches, world: &World) -> Result<Option<Client>, Failure> {
+fn consul(matches: &ArgMatches, environment: &Environment) -> Result<Option<Client>, CommandError> {
     let Some(address) = matches.get_one::<String>("from") else { return Ok(None) };
-    let mut options = world.client_options(matches)?;
+    let mut options = environment.client_options(matches)?;
     options.set_address(address, false)?;
     Ok(Some(Client::new(options)?))
 }

@@ -1,6 +1,6 @@
 //! The rows of the nodes that have left Consul, from the snapshot that was saved before.
 
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use lictor_catalog::Store;
 use lictor_migrate::snapshot::{self, Target};
@@ -13,8 +13,8 @@ pub(super) const NODES: &str = "nodes";
 pub(super) const INSTANCES: &str = "service instances";
 pub(super) const CHECKS: &str = "checks";
 
-pub(super) fn read(path: &str) -> Result<Store, Failure> {
-    let failed = |cause| Failure::Refused(format!("Error reading the snapshot {path}: {cause}"));
+pub(super) fn read(path: &str) -> Result<Store, CommandError> {
+    let failed = |cause| CommandError::Refused(format!("Error reading the snapshot {path}: {cause}"));
     let file = BufReader::new(File::open(path).map_err(|error| failed(cause(&error)))?);
     Ok(snapshot::unpack(file, Target::default()).map_err(|error| failed(error.to_string()))?.store)
 }

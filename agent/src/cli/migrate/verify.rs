@@ -2,11 +2,11 @@
 //! would find a fault of the import too.
 
 use super::saved::{self, CHECKS, INSTANCES, NODES};
-use crate::cli::args::{text, word};
+use crate::cli::args::{flag_value, text};
 use crate::cli::client::{self, Client, ClientError, escape};
 use crate::cli::format::{self, Format};
 use crate::cli::table;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_catalog::bridge::MIRROR;
 use lictor_catalog::mesh::Kind;
@@ -143,18 +143,19 @@ struct Comparison {
     not_compared: Vec<String>,
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let consul = super::consul(matches, world)?;
-    let consul = consul.ok_or_else(|| Failure::Usage("Give the address of a Consul agent with -from".to_owned()))?;
-    let lictor = world.client(matches)?;
+    let consul = super::consul(matches, environment)?;
+    let consul =
+        consul.ok_or_else(|| CommandError::Usage("Give the address of a Consul agent with -from".to_owned()))?;
+    let lictor = environment.client(matches)?;
     check_sides(&consul, &lictor)?;
     let servers = servers(&consul).map_err(super::reading("the servers"))?;
-    let saved = word(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
+    let saved = flag_value(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
     // A mirror in Consul is a copy of lictor's rows, so it proves nothing about them.
     let present = nodes(&consul, "/v1/catalog/nodes", |node| node["Meta"][MIRROR].is_null());
     let present = present.map_err(super::reading("the nodes"))?;
-    let agents = client_agents(&lictor).map_err(Failure::doing("Error reading the agents of lictor"))?;
+    let agents = client_agents(&lictor).map_err(CommandError::context("Error reading the agents of lictor"))?;
     let mut comparisons = Vec::new();
     for table in TABLES {
         let what = format!("the {}", table.name);
@@ -162,7 +163,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         old.retain(|row| table.key[0] != "Node" || row["Node"].as_str().is_none_or(|node| present.contains(node)));
         old.extend(saved.iter().flat_map(|store| saved::rows(store, table.name, &present)));
         old.retain(|row| !is_of_server(table, row, &servers));
-        let new = table.read(&lictor).map_err(Failure::doing(format!("Error reading {what} of lictor")))?;
+        let new = table.read(&lictor).map_err(CommandError::context(format!("Error reading {what} of lictor")))?;
         let unknown = agents.difference(&present).filter(|_| table.name == NODES && saved.is_none());
         comparisons.push(Comparison { not_compared: unknown.cloned().collect(), ..table.compare(&old, &new) });
     }
@@ -175,7 +176,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     };
     let output = match format {
         Format::Json => format::json(&comparisons),
-        Format::Pretty => Output::table(pretty(&comparisons, verdict, world.bold)),
+        Format::Pretty => Output::table(pretty(&comparisons, verdict, environment.bold)),
     };
     Ok(Output { code, ..output })
 }
@@ -198,16 +199,16 @@ fn client_agents(client: &Client) -> Result<BTreeSet<String>, ClientError> {
 }
 
 /// A cluster would pass a comparison with itself, which happens while `CONSUL_HTTP_ADDR` still names Consul.
-fn check_sides(consul: &Client, lictor: &Client) -> Result<(), Failure> {
+fn check_sides(consul: &Client, lictor: &Client) -> Result<(), CommandError> {
     const LEADER: &str = "/v1/status/leader";
     let old: String = consul.get(LEADER, &[]).map_err(super::reading("the leader"))?;
-    let new: String = lictor.get(LEADER, &[]).map_err(Failure::doing("Error reading the leader of lictor"))?;
+    let new: String = lictor.get(LEADER, &[]).map_err(CommandError::context("Error reading the leader of lictor"))?;
     // Consul does not have this endpoint.
     let is_consul = lictor.get::<Value>("/v1/status/servers", &[]).is_err_and(|error| error.is_not_found());
     if is_consul || (old == new && !old.is_empty()) {
         let advice = "-from must name Consul, and -http-addr or CONSUL_HTTP_ADDR lictor";
         let found = if is_consul { "The second cluster is not lictor" } else { "Both addresses lead to one cluster" };
-        return Err(Failure::Usage(format!("{found}: {advice}")));
+        return Err(CommandError::Usage(format!("{found}: {advice}")));
     }
     Ok(())
 }
@@ -333,7 +334,7 @@ fn is_empty(value: &Value) -> bool {
 fn keys(client: &Client, prefix: &str) -> Result<Vec<Value>, ClientError> {
     let path = format!("/v1/kv/{}", escape(prefix));
     match list(client, &path, &[("recurse", String::new())]) {
-        Err(ClientError::Form { .. }) => {}
+        Err(ClientError::Decode { .. }) => {}
         rows => return rows,
     }
     let names = get::<Vec<String>>(client, &path, &[("keys", String::new()), ("separator", "/".to_owned())])?;
@@ -358,18 +359,18 @@ fn get<T: serde::de::DeserializeOwned>(
     path: &str,
     query: &[(&str, String)],
 ) -> Result<Option<T>, ClientError> {
-    let answer = client.ask(reqwest::Method::GET, path, query, Vec::new())?;
-    match answer.status {
-        200 | 404 if answer.is_filtered() => Err(ClientError::Option {
+    let response = client.send_blocking(reqwest::Method::GET, path, query, Vec::new())?;
+    match response.status {
+        200 | 404 if response.is_filtered() => Err(ClientError::Option {
             option: "-token",
             problem: "it cannot read all of them; use a management token".to_owned(),
         }),
-        200 => client.parse(&answer.body).map(Some),
-        401 if answer.body.starts_with(b"ACL support disabled") => Ok(None),
+        200 => client.parse(&response.body).map(Some),
+        401 if response.body.starts_with(b"ACL support disabled") => Ok(None),
         404 => Ok(None),
-        400 | 500 if answer.reason().contains("invalid config entry kind") => Ok(None),
-        500 if answer.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
-        _ => Err(answer.into()),
+        400 | 500 if response.reason().contains("invalid config entry kind") => Ok(None),
+        500 if response.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
+        _ => Err(response.into()),
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::cli::args::text;
 use crate::cli::client;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
@@ -30,10 +30,12 @@ pub(crate) fn get_config_arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-pub(crate) fn get_config(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn get_config(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let settings: Map<String, Value> =
-        world.client(matches)?.get(PATH, &[]).map_err(Failure::doing("Error querying Autopilot configuration"))?;
+    let settings: Map<String, Value> = environment
+        .client(matches)?
+        .get(PATH, &[])
+        .map_err(CommandError::context("Error querying Autopilot configuration"))?;
     Ok(match format {
         Format::Pretty => Output::text(show_settings(&settings)),
         Format::Json => format::json(&settings),
@@ -69,7 +71,7 @@ pub(crate) fn set_config_arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn set_config(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn set_config(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let text = |name: &str| matches.get_one::<String>(name).map(|text| Value::from(text.as_str()));
     let number = |name: &str| matches.get_one::<u64>(name).map(|number| Value::from(*number));
     let given = [
@@ -81,22 +83,22 @@ pub(crate) fn set_config(matches: &ArgMatches, world: &World) -> Result<Output, 
     ];
     let given: Vec<_> = given.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     if given.is_empty() {
-        return Err(Failure::Usage("Nothing to set: name what is to change; see -help".to_owned()));
+        return Err(CommandError::Usage("Nothing to set: name what is to change; see -help".to_owned()));
     }
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let mut settings: Map<String, Value> =
-        client.get(PATH, &[]).map_err(Failure::doing("Error querying Autopilot configuration"))?;
+        client.get(PATH, &[]).map_err(CommandError::context("Error querying Autopilot configuration"))?;
     settings.extend(given);
     let index = settings.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default();
     let body = Value::Object(settings).to_string().into_bytes();
     let set = client
-        .expect(reqwest::Method::PUT, PATH, &[("cas", index.to_string())], body)
-        .and_then(|answer| client.parse::<bool>(&answer))
-        .map_err(Failure::doing("Error setting Autopilot configuration"))?;
+        .send_ok(reqwest::Method::PUT, PATH, &[("cas", index.to_string())], body)
+        .and_then(|response| client.parse::<bool>(&response))
+        .map_err(CommandError::context("Error setting Autopilot configuration"))?;
     if set {
         Ok(Output::line("Configuration updated!"))
     } else {
-        Err(Failure::Refused("Configuration could not be atomically updated, please try again".to_owned()))
+        Err(CommandError::Refused("Configuration could not be atomically updated, please try again".to_owned()))
     }
 }
 
@@ -104,17 +106,17 @@ pub(crate) fn state_arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-pub(crate) fn state(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn state(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let state: Value = world
+    let state: Value = environment
         .client(matches)?
         .get("/v1/operator/autopilot/state", &[])
-        .map_err(Failure::doing("Error retrieving Autopilot state"))?;
+        .map_err(CommandError::context("Error retrieving Autopilot state"))?;
     match format {
         Format::Json => Ok(format::json(&state)),
         Format::Pretty => State::deserialize(&state)
             .map(|state| Output::text(show_state(&state)))
-            .map_err(|error| Failure::Refused(format!("the agent's answer is not what was expected: {error}"))),
+            .map_err(|error| CommandError::Refused(format!("the agent's answer is not what was expected: {error}"))),
     }
 }
 

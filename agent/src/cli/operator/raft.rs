@@ -1,7 +1,7 @@
 //! `operator raft`: the Raft configuration of the servers.
 
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -26,17 +26,19 @@ pub(crate) fn remove_peer_arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn remove_peer(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let given = |name: &'static str| matches.get_one::<String>(name).map(|value| (name, value.clone()));
     let (name, value) = match (given("id"), given("address")) {
         (Some(one), None) | (None, Some(one)) => one,
-        (Some(_), Some(_)) => return Err(Failure::Usage("cannot give both an address and id".to_owned())),
-        (None, None) => return Err(Failure::Usage("an address or id is required for the peer to remove".to_owned())),
+        (Some(_), Some(_)) => return Err(CommandError::Usage("cannot give both an address and id".to_owned())),
+        (None, None) => {
+            return Err(CommandError::Usage("an address or id is required for the peer to remove".to_owned()));
+        }
     };
-    world
+    environment
         .client(matches)?
-        .expect(reqwest::Method::DELETE, "/v1/operator/raft/peer", &[(name, value.clone())], Vec::new())
-        .map_err(Failure::doing("Error removing peer"))?;
+        .send_ok(reqwest::Method::DELETE, "/v1/operator/raft/peer", &[(name, value.clone())], Vec::new())
+        .map_err(CommandError::context("Error removing peer"))?;
     Ok(Output::line(format_args!("Removed peer with {name} {value:?}")))
 }
 
@@ -46,12 +48,12 @@ pub(crate) fn transfer_leader_arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn transfer_leader(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn transfer_leader(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let id = matches.get_one::<String>("id").map(|id| ("id", id.clone()));
-    world
+    environment
         .client(matches)?
-        .expect(reqwest::Method::POST, "/v1/operator/raft/transfer-leader", id.as_slice(), Vec::new())
-        .map_err(Failure::doing("Error transferring leadership"))?;
+        .send_ok(reqwest::Method::POST, "/v1/operator/raft/transfer-leader", id.as_slice(), Vec::new())
+        .map_err(CommandError::context("Error transferring leadership"))?;
     Ok(Output::line("Success"))
 }
 
@@ -73,7 +75,7 @@ pub(crate) fn recover_arguments(command: Command) -> Command {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Prospect {
+struct RecoveryPlan {
     given_up: Vec<String>,
     to_empty: Vec<String>,
     index: u64,
@@ -82,30 +84,30 @@ struct Prospect {
     leaves_paxos: bool,
 }
 
-pub(crate) fn recover(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn recover(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let path = "/v1/operator/raft/recover";
-    let prospect: Prospect = client.get(path, &[]).map_err(Failure::doing("Nothing is recovered"))?;
-    let plan = plan(&prospect);
+    let recovery: RecoveryPlan = client.get(path, &[]).map_err(CommandError::context("Nothing is recovered"))?;
+    let plan = plan(&recovery);
     let code = match matches.get_one::<String>("confirm") {
         Some(code) => code.clone(),
-        None if agreed(&plan) => prospect.confirm,
+        None if confirm_on_terminal(&plan) => recovery.confirm,
         None => {
             let again =
-                format!("Nothing was changed. To go on: lictor operator raft recover -confirm={}\n", prospect.confirm);
+                format!("Nothing was changed. To go on: lictor operator raft recover -confirm={}\n", recovery.confirm);
             return Ok(Output::text(format!("{plan}\n{again}")));
         }
     };
     client
-        .expect(reqwest::Method::PUT, path, &[("confirm", code)], Vec::new())
-        .map_err(Failure::doing("Nothing is recovered"))?;
+        .send_ok(reqwest::Method::PUT, path, &[("confirm", code)], Vec::new())
+        .map_err(CommandError::context("Nothing is recovered"))?;
     let mut done =
         "Recovered: this server leads. Add new servers; each becomes a voter once it has been well for ten seconds.\n"
             .to_owned();
-    for survivor in &prospect.to_empty {
+    for survivor in &recovery.to_empty {
         done += &format!("Empty the directory raft in the data directory of {survivor} and start it again.\n");
     }
-    if prospect.leaves_paxos {
+    if recovery.leaves_paxos {
         done += LEAVES_PAXOS;
     }
     Ok(Output::text(done))
@@ -115,16 +117,16 @@ pub(crate) fn recover(matches: &ArgMatches, world: &World) -> Result<Output, Fai
 const LEAVES_PAXOS: &str =
     "A server that is left alone goes on with Raft. For Paxos, restore a snapshot in a new cluster.\n";
 
-fn plan(prospect: &Prospect) -> String {
+fn plan(recovery: &RecoveryPlan) -> String {
     let mut text =
-        format!("This server goes on as the only voter, with everything up to index {}.\n\n", prospect.index);
-    for server in &prospect.given_up {
+        format!("This server goes on as the only voter, with everything up to index {}.\n\n", recovery.index);
+    for server in &recovery.given_up {
         text += &format!("  given up:  {server}\n");
     }
-    for server in &prospect.to_empty {
+    for server in &recovery.to_empty {
         text += &format!("  to empty:  {server} (alive, stops by itself, joins anew with an empty directory raft)\n");
     }
-    if prospect.leaves_paxos {
+    if recovery.leaves_paxos {
         text += "\n";
         text += LEAVES_PAXOS;
     }
@@ -133,7 +135,7 @@ fn plan(prospect: &Prospect) -> String {
 }
 
 /// Asks for confirmation on the terminal. Without a terminal the answer is no.
-fn agreed(plan: &str) -> bool {
+fn confirm_on_terminal(plan: &str) -> bool {
     let stdin = std::io::stdin();
     let mut stderr = std::io::stderr();
     if !stdin.is_terminal() || !stderr.is_terminal() {
@@ -163,14 +165,14 @@ struct Server {
     last_index: u64,
 }
 
-pub(crate) fn list_peers(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn list_peers(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let configuration: Configuration = world
+    let configuration: Configuration = environment
         .client(matches)?
         .get("/v1/operator/raft/configuration", &[])
-        .map_err(Failure::doing("Error getting peers"))?;
+        .map_err(CommandError::context("Error getting peers"))?;
     Ok(match format {
-        Format::Pretty => Output::table(show(&configuration.servers, world.bold)),
+        Format::Pretty => Output::table(show(&configuration.servers, environment.bold)),
         Format::Json => format::json(&configuration.servers),
     })
 }

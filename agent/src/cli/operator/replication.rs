@@ -2,7 +2,7 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::Deserialize;
 use serde_json::Value;
@@ -39,16 +39,16 @@ pub(crate) fn status_arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
-    let doing = "Error reading the replication status";
-    let answer: Value = client.get(PATH, &[]).map_err(Failure::doing(doing))?;
+    let client = environment.client(matches)?;
+    let context = "Error reading the replication status";
+    let response: Value = client.get(PATH, &[]).map_err(CommandError::context(context))?;
     match format {
-        Format::Json => Ok(format::json(&answer)),
-        Format::Pretty => Status::deserialize(&answer)
+        Format::Json => Ok(format::json(&response)),
+        Format::Pretty => Status::deserialize(&response)
             .map(|status| Output::text(show(&status)))
-            .map_err(|error| Failure::doing(doing)(client.strange(&error))),
+            .map_err(|error| CommandError::context(context)(client.decode_error(&error))),
     }
 }
 
@@ -91,9 +91,9 @@ pub(crate) fn start_arguments(command: Command) -> Command {
     ))
 }
 
-pub(crate) fn start(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let started = world.client(matches)?.expect(reqwest::Method::PUT, PATH, &[], Vec::new());
-    started.map_err(Failure::doing("Error starting replication"))?;
+pub(crate) fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let started = environment.client(matches)?.send_ok(reqwest::Method::PUT, PATH, &[], Vec::new());
+    started.map_err(CommandError::context("Error starting replication"))?;
     Ok(Output::line("Replication is started"))
 }
 
@@ -101,8 +101,8 @@ pub(crate) fn stop_arguments(command: Command) -> Command {
     client::server_options(command.after_help("First change primary_datacenter on all servers, and restart them."))
 }
 
-pub(crate) fn stop(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let stopped = world.client(matches)?.expect(reqwest::Method::DELETE, PATH, &[], Vec::new());
-    stopped.map_err(Failure::doing("Error stopping replication"))?;
+pub(crate) fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let stopped = environment.client(matches)?.send_ok(reqwest::Method::DELETE, PATH, &[], Vec::new());
+    stopped.map_err(CommandError::context("Error stopping replication"))?;
     Ok(Output::line("Replication is stopped"))
 }

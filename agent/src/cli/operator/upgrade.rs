@@ -1,7 +1,7 @@
 //! `operator upgrade`: the feature level, which decides whether servers can be rolled back.
 
 use crate::cli::format::{self, Format};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
 use lictor_base::time::format_duration;
@@ -28,34 +28,34 @@ pub(crate) fn finish_arguments(command: Command) -> Command {
     status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release.")
 }
 
-pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    request(matches, world, Method::GET, PATH, "Error reading the status of the upgrade")
+pub(crate) fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    request(matches, environment, Method::GET, PATH, "Error reading the status of the upgrade")
 }
 
-pub(crate) fn hold(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    request(matches, world, Method::PUT, &format!("{PATH}/hold"), "Error holding the upgrade")
+pub(crate) fn hold(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    request(matches, environment, Method::PUT, &format!("{PATH}/hold"), "Error holding the upgrade")
 }
 
-pub(crate) fn finish(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    request(matches, world, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")
+pub(crate) fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    request(matches, environment, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")
 }
 
 fn request(
     matches: &ArgMatches,
-    world: &World,
+    environment: &Environment,
     method: Method,
     path: &str,
-    doing: &'static str,
-) -> Result<Output, Failure> {
+    context: &'static str,
+) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let body = client
-        .expect(method, path, &[], Vec::new())
-        .map_err(|error| Failure::doing(if error.is_not_found() { EARLIER_RELEASE } else { doing })(error))?;
-    let status = client.parse(&body).map_err(Failure::doing(doing))?;
+        .send_ok(method, path, &[], Vec::new())
+        .map_err(|error| CommandError::context(if error.is_not_found() { EARLIER_RELEASE } else { context })(error))?;
+    let status = client.parse(&body).map_err(CommandError::context(context))?;
     Ok(match format {
         Format::Json => format::json(&status),
-        Format::Pretty => Output::table(show(&status, world.bold)),
+        Format::Pretty => Output::table(show(&status, environment.bold)),
     })
 }
 

@@ -3,7 +3,7 @@
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::keyring::get_from_all;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde::Deserialize;
@@ -43,36 +43,36 @@ struct Usage {
 
 /// What to show.
 #[derive(Clone, Copy)]
-struct Shown {
+struct Sections {
     billable: bool,
     connect: bool,
     datacenters: bool,
 }
 
-pub(crate) fn instances(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn instances(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
     if on("billable") && on("connect") {
-        return Err(Failure::Usage("Cannot specify both -billable and -connect flags".to_owned()));
+        return Err(CommandError::Usage("Cannot specify both -billable and -connect flags".to_owned()));
     }
-    let shown = Shown { billable: !on("connect"), connect: !on("billable"), datacenters: on("all-datacenters") };
+    let sections = Sections { billable: !on("connect"), connect: !on("billable"), datacenters: on("all-datacenters") };
     let format = Format::read(matches)?;
-    let query: &[_] = if shown.datacenters { &[("global", String::new())] } else { &[] };
-    let doing = "Error fetching usage information";
-    let client = world.client(matches)?;
-    let (answer, stderr) =
-        get_from_all::<Value>(&client, "/v1/operator/usage", query).map_err(Failure::doing(doing))?;
+    let query: &[_] = if sections.datacenters { &[("global", String::new())] } else { &[] };
+    let context = "Error fetching usage information";
+    let client = environment.client(matches)?;
+    let (response, stderr) =
+        get_from_all::<Value>(&client, "/v1/operator/usage", query).map_err(CommandError::context(context))?;
     let output = match format {
-        Format::Json => format::json(&answer),
-        Format::Pretty => Report::deserialize(&answer)
-            .map(|report| Output::text(show(&report.usage, shown)))
-            .map_err(|error| Failure::doing(doing)(client.strange(&error)))?,
+        Format::Json => format::json(&response),
+        Format::Pretty => Report::deserialize(&response)
+            .map(|report| Output::text(show(&report.usage, sections)))
+            .map_err(|error| CommandError::context(context)(client.decode_error(&error)))?,
     };
     Ok(Output { stderr, ..output })
 }
 
-fn show(usage: &BTreeMap<String, Usage>, shown: Shown) -> String {
+fn show(usage: &BTreeMap<String, Usage>, sections: Sections) -> String {
     let mut text = String::new();
-    if shown.billable {
+    if sections.billable {
         let total: u64 = usage.values().map(|usage| usage.billable_service_instances).sum();
         text += &format!("Billable Service Instances Total: {total}\n");
         for (datacenter, usage) in usage {
@@ -84,14 +84,14 @@ fn show(usage: &BTreeMap<String, Usage>, shown: Shown) -> String {
         });
         text += "\nBillable Services\n";
         let heads = ["Datacenter", "Services", "Service instances"];
-        text += &table(heads, rows, ["Total".to_owned(), services, total.to_string()], shown.datacenters);
+        text += &table(heads, rows, ["Total".to_owned(), services, total.to_string()], sections.datacenters);
         let nodes = usage.values().map(|usage| usage.nodes).sum::<u64>().to_string();
         let rows = usage.iter().map(|(datacenter, usage)| [datacenter.clone(), usage.nodes.to_string(), String::new()]);
         text += "\n\nNodes\n";
         text += &table(["Datacenter", "Count", ""], rows, ["Total".to_owned(), nodes, String::new()], true);
         text += "\n\n";
     }
-    if shown.connect {
+    if sections.connect {
         let counts = usage.iter().flat_map(|(datacenter, usage)| {
             usage.connect_service_instances.iter().map(move |(kind, count)| (datacenter, kind, *count))
         });
@@ -99,7 +99,7 @@ fn show(usage: &BTreeMap<String, Usage>, shown: Shown) -> String {
         let rows = counts.map(|(datacenter, kind, count)| [datacenter.clone(), kind.clone(), count.to_string()]);
         text += "Connect Services\n";
         let heads = ["Datacenter", "Type", "Service instances"];
-        text += &table(heads, rows, ["Total".to_owned(), String::new(), total.to_string()], shown.datacenters);
+        text += &table(heads, rows, ["Total".to_owned(), String::new(), total.to_string()], sections.datacenters);
     }
     text
 }
@@ -161,13 +161,13 @@ connect-native           1
 connect-proxy            3
 terminating-gateway      0
 ";
-        assert_eq!(show(&usage, Shown { billable: true, connect: true, datacenters: false }), expected);
+        assert_eq!(show(&usage, Sections { billable: true, connect: true, datacenters: false }), expected);
     }
 
     #[test]
     fn all_datacenters() {
         let usage = BTreeMap::from([("dc1".to_owned(), usage(10, 20, 3)), ("dc2".to_owned(), usage(23, 33, 8))]);
-        let shown = Shown { billable: true, connect: false, datacenters: true };
+        let sections = Sections { billable: true, connect: false, datacenters: true };
         let billable = "\
 Billable Service Instances Total: 53
 dc1 Billable Service Instances: 20
@@ -190,8 +190,8 @@ Total           4
 
 
 ";
-        assert_eq!(show(&usage, shown), billable);
-        let connect = show(&usage, Shown { billable: false, connect: true, ..shown });
+        assert_eq!(show(&usage, sections), billable);
+        let connect = show(&usage, Sections { billable: false, connect: true, ..sections });
         assert!(connect.starts_with("Connect Services\nDatacenter      Type                     Service"), "{connect}");
         assert!(connect.ends_with("\n\nTotal                                    13\n"), "{connect}");
     }

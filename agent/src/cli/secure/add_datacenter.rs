@@ -7,9 +7,9 @@ use super::folder::{self, Folder, SERVER_DAYS};
 use super::init::{bootstrap_settings, machine_settings, merge};
 use super::primary::{self, Access};
 use super::{addresses, connection, server_steps};
-use crate::cli::args::{required, text, texts, word};
+use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::client::{self, Client};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -29,21 +29,21 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let name = name(matches)?;
     let servers = addresses(matches)?;
     if servers.is_empty() || servers.iter().collect::<BTreeSet<_>>().len() < servers.len() {
-        return Err(Failure::Usage("Give the address of each server once: -server=IP".to_owned()));
+        return Err(CommandError::Usage("Give the address of each server once: -server=IP".to_owned()));
     }
     let wan = wan_addresses(matches, servers.len())?;
-    let primary = connection::primary(matches, world)?;
+    let primary = connection::primary(matches, environment)?;
     let primary_name = primary.cluster.datacenter.to_lowercase();
     if name == primary_name {
-        return Err(Failure::Refused(format!("{name} is the primary datacenter: choose another name")));
+        return Err(CommandError::Refused(format!("{name} is the primary datacenter: choose another name")));
     }
     let all = Folder::all(matches)?;
     let connect = || {
-        let client = connection::connect(matches, world, &primary)?;
+        let client = connection::connect(matches, environment, &primary)?;
         connection::datacenter(&client, Some(&primary_name)).map(|_| client)
     };
     if let Some(existing) = all.iter().find(|known| known.is_of(&name)) {
@@ -53,21 +53,21 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     for other in all.iter().filter(|_| wan.is_empty()) {
         if let Some(taken) = other.servers().into_values().find(|address| servers.contains(address)) {
             let other = &other.cluster.datacenter;
-            return Err(Failure::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "{taken} is a server of {other}: give the addresses of new machines"
             )));
         }
     }
     let model = primary.model_server()?;
     let mut config = template(&model)?;
-    let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
+    let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let folder = primary.new_secondary(name, servers);
     let certificates = (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, ip, SERVER_DAYS));
     let certificates = certificates.collect::<Result<Vec<_>, _>>()?;
 
     let access = connect().and_then(|client| primary::grant_access(&client, &primary_name, &folder.cluster.datacenter));
     let access = access.map_err(|failure| {
-        Failure::Refused(format!(
+        CommandError::Refused(format!(
             "{failure}\nNo file was written. Run this again when {primary_name} is running and accepts the management token."
         ))
     })?;
@@ -96,10 +96,10 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 /// In lower case, as agents read it. It becomes part of file names.
-fn name(matches: &ArgMatches) -> Result<String, Failure> {
+fn name(matches: &ArgMatches) -> Result<String, CommandError> {
     let name = required(matches, "datacenter")?.to_lowercase();
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
-        return Err(Failure::Usage("-datacenter can only contain letters, digits, - and _".to_owned()));
+        return Err(CommandError::Usage("-datacenter can only contain letters, digits, - and _".to_owned()));
     }
     Ok(name)
 }
@@ -108,19 +108,19 @@ fn name(matches: &ArgMatches) -> Result<String, Failure> {
 fn already_added(
     folder: &Folder,
     servers: &[Address],
-    connect: impl Fn() -> Result<Client, Failure>,
-) -> Result<Output, Failure> {
+    connect: impl Fn() -> Result<Client, CommandError>,
+) -> Result<Output, CommandError> {
     let name = &folder.cluster.datacenter;
     let known = folder.servers();
     if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
-        return Err(Failure::Refused(format!(
+        return Err(CommandError::Refused(format!(
             "{name} exists already, without {new}: run lictor secure add-server -datacenter={name} -server={new}"
         )));
     }
     let dirs =
         known.iter().map(|(number, ip)| format!("==> Files of {ip}: {}\n", folder.server_dir(*number).display()));
     let secret = folder.setting("/acl/tokens/replication");
-    let secret = secret.ok_or_else(|| Failure::Refused(format!("its {CONFIG} has no acl.tokens.replication")));
+    let secret = secret.ok_or_else(|| CommandError::Refused(format!("its {CONFIG} has no acl.tokens.replication")));
     let (change, stderr) = match secret.and_then(|secret| primary::restore_access(&connect()?, name, &secret)) {
         Ok(true) => ("its replication token was refused, and is valid again with the same secret", String::new()),
         Ok(false) => ("nothing was changed", String::new()),

@@ -4,8 +4,8 @@ use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, SERVER_DAYS};
 use super::init::machine_settings;
 use super::{addresses, connection, server_steps};
-use crate::cli::args::{text, word, words};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::args::{flag_value, flag_values, text};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
@@ -36,20 +36,25 @@ pub(crate) fn arguments(command: Command) -> Command {
         .after_help("Copies the gossip key, the agent's tokens and other settings from the first server's agent.json in the folder.")
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [address] = &addresses(matches)?[..] else {
-        return Err(Failure::Usage("Give the address of the new server: -server=IP".to_owned()));
+        return Err(CommandError::Usage("Give the address of the new server: -server=IP".to_owned()));
     };
     let wan = wan_addresses(matches, 1)?;
-    let mut folder = connection::selected(matches, world)?;
+    let mut folder = connection::selected(matches, environment)?;
     if folder.cluster.secret.is_some() {
-        return Err(Failure::Refused("these servers run on Kubernetes: raise server.replicas of the chart".to_owned()));
+        return Err(CommandError::Refused(
+            "these servers run on Kubernetes: raise server.replicas of the chart".to_owned(),
+        ));
     }
     let mut servers = folder.servers();
     // A server whose folder was deleted is added again under its number.
     let former = servers.iter().find(|(_, server)| *server == address).map(|(number, _)| *number);
     if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
-        return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));
+        return Err(CommandError::Refused(format!(
+            "{address} is a server already: use the files in {}",
+            dir.display()
+        )));
     }
     let model = folder.model_server()?;
     let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
@@ -58,7 +63,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     let dir = folder.server_dir(number);
     let mut config = template(&model)?;
-    let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
+    let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
     servers.insert(number, address.clone());
     folder.cluster.servers = servers.into_values().collect();
@@ -78,16 +83,16 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 /// The values of `-wan-address`: none, or one for each server.
-pub(super) fn wan_addresses(matches: &ArgMatches, servers: usize) -> Result<Vec<IpAddr>, Failure> {
+pub(super) fn wan_addresses(matches: &ArgMatches, servers: usize) -> Result<Vec<IpAddr>, CommandError> {
     let parse = |word: &String| word.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-    let addresses: Option<Vec<_>> = words(matches, "wan-address").iter().map(parse).collect();
-    addresses
-        .filter(|addresses| addresses.is_empty() || addresses.len() == servers)
-        .ok_or_else(|| Failure::Usage("-wan-address must be an IP address, given once for each -server".to_owned()))
+    let addresses: Option<Vec<_>> = flag_values(matches, "wan-address").iter().map(parse).collect();
+    addresses.filter(|addresses| addresses.is_empty() || addresses.len() == servers).ok_or_else(|| {
+        CommandError::Usage("-wan-address must be an IP address, given once for each -server".to_owned())
+    })
 }
 
 /// The settings that the new server shares with the one in `model`.
-pub(super) fn template(model: &Path) -> Result<Value, Failure> {
+pub(super) fn template(model: &Path) -> Result<Value, CommandError> {
     let mut config: Map<String, Value> = files::read_json(&model.join(CONFIG))?;
     config.retain(|key, _| !NOT_COPIED.contains(&key.as_str()));
     let mut config = Value::Object(config);

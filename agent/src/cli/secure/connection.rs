@@ -3,9 +3,9 @@
 use super::address::Address;
 use super::folder::{Folder, MANAGEMENT_TOKEN};
 use super::{HTTPS_PORT, files};
-use crate::cli::args::word;
+use crate::cli::args::flag_value;
 use crate::cli::client::{Client, Options};
-use crate::cli::verb::{Failure, World};
+use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
 use reqwest::Method;
 use serde_json::Value;
@@ -17,12 +17,13 @@ const SERVERS_MAX: usize = 4;
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The datacenter that `-datacenter` names, or else the primary.
-pub(super) fn selected(matches: &ArgMatches, world: &World) -> Result<Folder, Failure> {
-    word(matches, "datacenter").map_or_else(|| primary(matches, world), |name| Folder::named(matches, &name))
+pub(super) fn selected(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
+    flag_value(matches, "datacenter")
+        .map_or_else(|| primary(matches, environment), |name| Folder::named(matches, &name))
 }
 
 /// After a promotion, the first datacenter may be gone or still call itself the primary. So only the others are asked.
-pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Failure> {
+pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
     let mut added = Folder::all(matches)?;
     let first = added.remove(0);
     let primary_known_to = |folder: &Folder, server: Address| {
@@ -31,7 +32,7 @@ pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Fai
             |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
         let is_credential = |name: &str| name.contains("_CLIENT_") || name.contains("_TOKEN");
         let env = |name: &str| {
-            variable(world, name).filter(|_| is_credential(name)).or_else(|| default(folder, &server, name))
+            variable(environment, name).filter(|_| is_credential(name)).or_else(|| default(folder, &server, name))
         };
         let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
         let request =
@@ -47,8 +48,13 @@ pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Fai
     Ok(added.into_iter().find(is_primary).unwrap_or(first))
 }
 
-fn client(matches: &ArgMatches, world: &World, folder: &Folder, server: &Address) -> Result<Client, Failure> {
-    let env = |name: &str| variable(world, name).or_else(|| default(folder, server, name));
+fn client(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+    server: &Address,
+) -> Result<Client, CommandError> {
+    let env = |name: &str| variable(environment, name).or_else(|| default(folder, server, name));
     Ok(Client::new(Options::resolve(&|name| flag(matches, name), false, &env)?)?)
 }
 
@@ -57,15 +63,19 @@ fn flag(matches: &ArgMatches, name: &str) -> Option<String> {
     matches.try_get_one::<String>(name).ok().flatten().filter(|_| name != "datacenter").cloned()
 }
 
-fn variable(world: &World, name: &str) -> Option<String> {
-    (world.env)(name).filter(|value| !value.is_empty())
+fn variable(environment: &Environment, name: &str) -> Option<String> {
+    (environment.env)(name).filter(|value| !value.is_empty())
 }
 
 /// A client of the first server in the folder that responds, unless flags or the environment name an agent.
-pub(super) fn connect(matches: &ArgMatches, world: &World, folder: &Folder) -> Result<Client, Failure> {
-    let mut failure = Failure::Refused(format!("{} names no server", folder.path.display()));
+pub(super) fn connect(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+) -> Result<Client, CommandError> {
+    let mut failure = CommandError::Refused(format!("{} names no server", folder.path.display()));
     for server in folder.servers().into_values() {
-        let client = client(matches, world, folder, &server)?;
+        let client = client(matches, environment, folder, &server)?;
         match client.get::<String>("/v1/status/leader", &[]) {
             Ok(_) => return Ok(client),
             Err(error) => failure = error.into(),
@@ -75,10 +85,10 @@ pub(super) fn connect(matches: &ArgMatches, world: &World, folder: &Folder) -> R
 }
 
 /// The datacenter of the client's agent, which must be the `expected` one, if any.
-pub(super) fn datacenter(client: &Client, expected: Option<&str>) -> Result<String, Failure> {
+pub(super) fn datacenter(client: &Client, expected: Option<&str>) -> Result<String, CommandError> {
     let own = client.get::<Vec<String>>("/v1/catalog/datacenters", &[])?.into_iter().next().unwrap_or_default();
     match expected {
-        Some(expected) if !expected.eq_ignore_ascii_case(&own) => Err(Failure::Refused(format!(
+        Some(expected) if !expected.eq_ignore_ascii_case(&own) => Err(CommandError::Refused(format!(
             "the agent is in datacenter {own}, not in {expected}: name a server of {expected} with -http-addr"
         ))),
         _ => Ok(own),

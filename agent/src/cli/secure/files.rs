@@ -2,7 +2,7 @@
 
 use crate::cli::os;
 use crate::cli::tls::create;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,25 +20,25 @@ pub(super) const PUBLIC: u32 = 0o644;
 pub(super) const PRIVATE: u32 = 0o600;
 
 /// For `map_err`.
-pub(super) fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| Failure::Refused(format!("cannot {verb} {}: {}", path.display(), cause(&error)))
+pub(super) fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CommandError {
+    move |error| CommandError::Refused(format!("cannot {verb} {}: {}", path.display(), cause(&error)))
 }
 
-pub(super) fn absolute(path: &str) -> Result<PathBuf, Failure> {
+pub(super) fn absolute(path: &str) -> Result<PathBuf, CommandError> {
     std::path::absolute(path).map_err(cannot("find", Path::new(path)))
 }
 
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
+pub(super) fn read(path: &Path) -> Result<String, CommandError> {
     fs::read_to_string(path)
-        .map_err(|error| Failure::Refused(format!("{} cannot be read: {}", path.display(), cause(&error))))
+        .map_err(|error| CommandError::Refused(format!("{} cannot be read: {}", path.display(), cause(&error))))
 }
 
-pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, CommandError> {
     serde_json::from_str(&read(path)?).map_err(|_may_show_secrets| damaged(path))
 }
 
-pub(super) fn damaged(path: &Path) -> Failure {
-    Failure::Refused(format!("{} is damaged", path.display()))
+pub(super) fn damaged(path: &Path) -> CommandError {
+    CommandError::Refused(format!("{} is damaged", path.display()))
 }
 
 pub(super) fn json<T: Serialize>(value: &T) -> String {
@@ -46,13 +46,13 @@ pub(super) fn json<T: Serialize>(value: &T) -> String {
 }
 
 /// Creates a directory for its owner alone, unless it exists.
-pub(super) fn make_dir(dir: &Path) -> Result<(), Failure> {
+pub(super) fn make_dir(dir: &Path) -> Result<(), CommandError> {
     os::fs::create_private_dir_all(dir).map_err(cannot("make", dir))
 }
 
 /// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and
 /// the group of its directory.
-pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
+pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), CommandError> {
     let path = dir.join(name);
     let temporary = dir.join(format!(".new.{name}"));
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;

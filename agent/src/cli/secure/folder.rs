@@ -7,7 +7,7 @@ use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
 use lictor_api::ca::agents::{self, NewCertificate, Pair};
 use serde::{Deserialize, Serialize};
@@ -71,16 +71,16 @@ impl Folder {
     }
 
     /// All datacenters: that of `secure init`, then the others by name.
-    pub(super) fn all(matches: &ArgMatches) -> Result<Vec<Self>, Failure> {
+    pub(super) fn all(matches: &ArgMatches) -> Result<Vec<Self>, CommandError> {
         let first = Self::read(files::absolute(&required(matches, "folder")?)?, String::new())?;
         let added = first.added()?;
         Ok(std::iter::once(first).chain(added).collect())
     }
 
-    pub(super) fn named(matches: &ArgMatches, name: &str) -> Result<Self, Failure> {
+    pub(super) fn named(matches: &ArgMatches, name: &str) -> Result<Self, CommandError> {
         let path = files::absolute(&required(matches, "folder")?)?;
         Self::all(matches)?.into_iter().find(|folder| folder.is_of(name)).ok_or_else(|| {
-            Failure::Refused(format!(
+            CommandError::Refused(format!(
                 "{} has no datacenter {name}: add it with lictor secure add-datacenter",
                 path.display()
             ))
@@ -97,7 +97,7 @@ impl Folder {
         Some(config.pointer(pointer)?.as_str()?.to_owned())
     }
 
-    fn added(&self) -> Result<Vec<Self>, Failure> {
+    fn added(&self) -> Result<Vec<Self>, CommandError> {
         let entries = std::fs::read_dir(self.operator()).map_err(files::cannot("read", &self.operator()))?;
         let prefixes =
             entries.flatten().filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(CLUSTER)?.to_owned()));
@@ -106,7 +106,7 @@ impl Folder {
         prefixes.into_iter().map(|prefix| Self::read(self.path.clone(), prefix)).collect()
     }
 
-    fn read(path: PathBuf, prefix: String) -> Result<Self, Failure> {
+    fn read(path: PathBuf, prefix: String) -> Result<Self, CommandError> {
         let cluster = files::read_json(&path.join(OPERATOR).join(format!("{prefix}{CLUSTER}")))?;
         let mut folder = Self { path, cluster, prefix };
         // The operator replaces the CA in its own file.
@@ -117,7 +117,7 @@ impl Folder {
         Ok(folder)
     }
 
-    pub(super) fn save(&self) -> Result<(), Failure> {
+    pub(super) fn save(&self) -> Result<(), CommandError> {
         files::write(&self.operator(), &format!("{}{CLUSTER}", self.prefix), PRIVATE, &files::json(&self.cluster))
     }
 
@@ -141,11 +141,11 @@ impl Folder {
     }
 
     /// The directory of the first server that still has its configuration.
-    pub(super) fn model_server(&self) -> Result<PathBuf, Failure> {
+    pub(super) fn model_server(&self) -> Result<PathBuf, CommandError> {
         let mut dirs = self.servers().into_keys().map(|number| self.server_dir(number));
         dirs.find(|dir| dir.join(CONFIG).exists()).ok_or_else(|| {
             let dir = self.server_dir(1);
-            Failure::Refused(format!(
+            CommandError::Refused(format!(
                 "no server's configuration is left: copy its {CONFIG} back into {}",
                 dir.display()
             ))
@@ -176,12 +176,12 @@ impl Folder {
     }
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
-    pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), Failure> {
+    pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), CommandError> {
         self.install(number, &self.issue(number, address, days)?)
     }
 
     /// The first half of [`Self::certify`], which writes nothing.
-    pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<Pair, Failure> {
+    pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<Pair, CommandError> {
         let Cluster { datacenter, domain, authority, .. } = &self.cluster;
         let [_, ca_key] = self.ca_files();
         let dir = self.server_dir(number);
@@ -205,7 +205,7 @@ impl Folder {
         agents::certify(&request, &ca, now()).map_err(refused)
     }
 
-    pub(super) fn install(&self, number: usize, Pair { certificate, key }: &Pair) -> Result<(), Failure> {
+    pub(super) fn install(&self, number: usize, Pair { certificate, key }: &Pair) -> Result<(), CommandError> {
         let dir = self.server_dir(number);
         files::make_dir(&dir)?;
         // The operator may have installed these by hand.

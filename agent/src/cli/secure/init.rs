@@ -4,9 +4,9 @@ use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
 use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
-use crate::cli::args::{required, text, texts, word};
+use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::tls::{create, now, refused};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
@@ -34,27 +34,27 @@ pub(crate) fn arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let servers = addresses(matches)?;
     if servers.is_empty() {
-        return Err(Failure::Usage("Give the address of each server: -server=IP".to_owned()));
+        return Err(CommandError::Usage("Give the address of each server: -server=IP".to_owned()));
     }
     let is_repeated =
         |one: &&Address| matches!(one, Address::Name(_)) && servers.iter().filter(|other| other == one).count() > 1;
     if let Some(name) = servers.iter().find(is_repeated) {
-        return Err(Failure::Usage(format!("-server={name} is given twice")));
+        return Err(CommandError::Usage(format!("-server={name} is given twice")));
     }
     let path = files::absolute(&required(matches, "folder")?)?;
     let datacenter = required(matches, "datacenter")?;
     let domain = required(matches, "domain")?;
-    let secret = word(matches, "secret");
+    let secret = flag_value(matches, "secret");
     if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
-        return Err(Failure::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
+        return Err(CommandError::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
     }
-    let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| word(matches, "installed"));
+    let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| flag_value(matches, "installed"));
     let installed = installed.map(PathBuf::from);
     if path.exists() {
-        return Err(Failure::Refused(format!("{} already exists.", path.display())));
+        return Err(CommandError::Refused(format!("{} already exists.", path.display())));
     }
 
     let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
@@ -94,7 +94,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
 }
 
 /// The settings that the first servers share, with new secrets.
-fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -> Result<Value, Failure> {
+fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -> Result<Value, CommandError> {
     let mut config = json!({
         "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
         "encrypt": STANDARD.encode(random::<32>()?),

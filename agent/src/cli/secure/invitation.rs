@@ -3,9 +3,9 @@
 use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
 use super::folder::{self, Cluster, INVITATION_KEY};
 use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, connection, no_randomness, random_uuid, start_command};
-use crate::cli::args::{required, text, word};
+use crate::cli::args::{flag_value, required, text};
 use crate::cli::tls::now;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{ArgMatches, Command};
@@ -34,11 +34,11 @@ pub(crate) fn join_token_arguments(command: Command) -> Command {
         .after_help("Prints a command to run once on the new machine.")
 }
 
-pub(crate) fn join_token(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn join_token(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let node = required(matches, "node")?;
     let valid = required(matches, "valid")?;
-    let life = parse_duration(&valid).map_err(|bad| Failure::Usage(format!("-valid={valid}: {bad}")))?;
-    let folder = connection::selected(matches, world)?;
+    let life = parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}")))?;
+    let folder = connection::selected(matches, environment)?;
     let key = folder.operator().join(INVITATION_KEY);
     let signer = jwt::Signer::read(&files::read(&key)?).ok_or_else(|| files::damaged(&key))?;
     let audience = folder.audience();
@@ -67,27 +67,27 @@ pub(crate) fn join_arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn join(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn join(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let invitation = Invitation::decode(&required(matches, "invitation")?)?;
     let default = if Path::new(PACKAGE_CONFIG_DIR).is_dir() { PACKAGE_CONFIG_DIR } else { "/etc/lictor" };
-    let dir = files::absolute(word(matches, "folder").as_deref().unwrap_or(default))?;
+    let dir = files::absolute(flag_value(matches, "folder").as_deref().unwrap_or(default))?;
     if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
-        return Err(Failure::Refused(format!("{} already exists.", existing.display())));
+        return Err(CommandError::Refused(format!("{} already exists.", existing.display())));
     }
     invitation.write(&dir)?;
     Ok(Output::line(format_args!("==> Start the agent: {}", start_command(&dir))))
 }
 
 impl Invitation {
-    pub(crate) fn decode(text: &str) -> Result<Self, Failure> {
+    pub(crate) fn decode(text: &str) -> Result<Self, CommandError> {
         let read = URL_SAFE_NO_PAD.decode(text).ok().and_then(|text| serde_json::from_slice(&text).ok());
         read.ok_or_else(|| {
-            Failure::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned())
+            CommandError::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned())
         })
     }
 
     /// Writes the agent's configuration into a directory, whose path must be absolute.
-    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), CommandError> {
         let Self { node, token, cluster } = self;
         let authority = dir.join(CA).display().to_string();
         let settings = json!({

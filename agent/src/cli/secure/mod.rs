@@ -13,8 +13,8 @@ pub(super) mod renew;
 pub(super) mod revoke;
 mod secret;
 
-use super::args::words;
-use super::verb::Failure;
+use super::args::flag_values;
+use super::verb::CommandError;
 use address::Address;
 use clap::ArgMatches;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -28,9 +28,10 @@ const PACKAGE_CONFIG_DIR: &str = "/etc/lictor.d";
 const DATA_DIR: &str = "/var/lib/lictor";
 
 /// The values of `-server`.
-fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
-    let addresses: Option<_> = words(matches, "server").iter().map(|server| Address::parse(server)).collect();
-    addresses.ok_or_else(|| Failure::Usage("-server must be an IP address or a DNS name, without a port".to_owned()))
+fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, CommandError> {
+    let addresses: Option<_> = flag_values(matches, "server").iter().map(|server| Address::parse(server)).collect();
+    addresses
+        .ok_or_else(|| CommandError::Usage("-server must be an IP address or a DNS name, without a port".to_owned()))
 }
 
 /// The command that starts an agent with this configuration.
@@ -50,16 +51,16 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     format!("==> Copy {} to {} on {address}, readable by the agent's user\n{start}", dir.display(), installed.display())
 }
 
-fn random<const N: usize>() -> Result<[u8; N], Failure> {
+fn random<const N: usize>() -> Result<[u8; N], CommandError> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| no_randomness())?;
     Ok(bytes)
 }
 
-fn random_uuid() -> Result<String, Failure> {
+fn random_uuid() -> Result<String, CommandError> {
     Ok(uuid::Builder::from_random_bytes(random()?).into_uuid().to_string())
 }
 
-fn no_randomness() -> Failure {
-    Failure::Refused("cannot generate random data".to_owned())
+fn no_randomness() -> CommandError {
+    CommandError::Refused("cannot generate random data".to_owned())
 }

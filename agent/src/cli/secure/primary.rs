@@ -1,7 +1,7 @@
 //! What a new secondary datacenter needs from its running primary.
 
 use crate::cli::client::Client;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_api::tasks::secondaries::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
 use reqwest::Method;
@@ -20,12 +20,14 @@ pub(super) struct Access {
 }
 
 /// Writes to the primary only after everything else was read.
-pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> Result<Access, Failure> {
+pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> Result<Access, CommandError> {
     let replication = client.find::<Value>("/v1/operator/replication", &[]);
-    match replication.map_err(Failure::doing("Error reading the state of replication"))? {
-        None => return Err(Failure::Refused(format!("{primary} runs a release without WAN federation: upgrade it"))),
+    match replication.map_err(CommandError::context("Error reading the state of replication"))? {
+        None => {
+            return Err(CommandError::Refused(format!("{primary} runs a release without WAN federation: upgrade it")));
+        }
         Some(status) if status["Enabled"] == true => {
-            return Err(Failure::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "{primary} is itself a secondary: use the folder of its primary, or configure the servers by hand"
             )));
         }
@@ -38,8 +40,9 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
 }
 
 /// Gives a stalled secondary's secret its token and policy again. Returns whether anything was missing.
-pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> Result<bool, Failure> {
-    let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> Result<bool, CommandError> {
+    let tokens =
+        client.get::<Vec<Value>>("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     let existing = tokens.iter().find(|token| token["SecretID"] == secret);
     let has_rules = existing.is_some_and(|token| ["Policies", "Roles"].iter().any(|key| token[key].get(0).is_some()));
     // It may have got another token, because this secret has leaked.
@@ -56,7 +59,7 @@ pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> 
 }
 
 /// Whether the primary refuses a secondary's token. It needs some seconds to learn that.
-fn is_refused(client: &Client, secondary: &str) -> Result<bool, Failure> {
+fn is_refused(client: &Client, secondary: &str) -> Result<bool, CommandError> {
     for _ in 0..12 {
         let status: Value = client.get("/v1/operator/replication", &[])?;
         let mut all = status["Secondaries"].as_array().into_iter().flatten();
@@ -72,12 +75,14 @@ fn description(secondary: &str) -> String {
     format!("{REPLICATION_TOKEN}{secondary}")
 }
 
-fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, Failure> {
+fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, CommandError> {
     let members = client.get::<Option<Vec<Value>>>("/v1/agent/members", &[("wan", "1".to_owned())]);
-    let mut members = members.map_err(Failure::doing("Error listing the WAN members"))?.unwrap_or_default();
+    let mut members = members.map_err(CommandError::context("Error listing the WAN members"))?.unwrap_or_default();
     members.retain(|member| member["Status"] != MemberStatus::Left.code());
     if members.iter().any(|member| member["Tags"]["dc"] == secondary) {
-        return Err(Failure::Refused(format!("{primary} already knows a datacenter {secondary}: choose another name")));
+        return Err(CommandError::Refused(format!(
+            "{primary} already knows a datacenter {secondary}: choose another name"
+        )));
     }
     let address = |member: &Value| {
         Some(SocketAddr::new(member["Addr"].as_str()?.parse().ok()?, member["Port"].as_u64()?.try_into().ok()?))
@@ -85,7 +90,7 @@ fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<
     let addresses: Vec<_> =
         members.iter().filter(|member| member["Tags"]["dc"] == primary).filter_map(address).collect();
     if addresses.is_empty() {
-        return Err(Failure::Refused(format!(
+        return Err(CommandError::Refused(format!(
             "the agent lists no WAN member of {primary}: use a management token, and a server whose ports.serf_wan is open"
         )));
     }
@@ -93,22 +98,22 @@ fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<
 }
 
 /// The key in use, which differs from that in the folder after a rotation.
-fn gossip_key(client: &Client) -> Result<String, Failure> {
+fn gossip_key(client: &Client) -> Result<String, CommandError> {
     let rings = client.get::<Vec<Value>>("/v1/operator/keyring", &[("local-only", "true".to_owned())]);
-    let rings = rings.map_err(Failure::doing("Error reading the gossip key"))?;
+    let rings = rings.map_err(CommandError::context("Error reading the gossip key"))?;
     let lan = rings.iter().filter(|ring| ring["WAN"] == false).filter_map(|ring| ring["PrimaryKeys"].as_object());
     match lan.flat_map(|keys| keys.keys()).collect::<Vec<_>>()[..] {
         [key] => Ok(key.clone()),
-        _ => Err(Failure::Refused(
+        _ => Err(CommandError::Refused(
             "the members do not use one gossip key: finish its rotation with lictor keyring -use".to_owned(),
         )),
     }
 }
 
 /// The ID of the policy that all secondaries share. It applies everywhere, because another datacenter may become the primary.
-fn replication_policy(client: &Client) -> Result<String, Failure> {
+fn replication_policy(client: &Client) -> Result<String, CommandError> {
     let existing = client.find::<Value>(&format!("/v1/acl/policy/name/{POLICY}"), &[]);
-    let policy = match existing.map_err(Failure::doing("Error reading the replication policy"))? {
+    let policy = match existing.map_err(CommandError::context("Error reading the replication policy"))? {
         Some(policy) => policy,
         None => {
             let description = "Lets secondary datacenters copy this one";
@@ -117,34 +122,36 @@ fn replication_policy(client: &Client) -> Result<String, Failure> {
         }
     };
     if text(&policy["Rules"]).trim() != RULES {
-        return Err(Failure::Refused(format!("the policy {POLICY} has other rules than {RULES}: rename it")));
+        return Err(CommandError::Refused(format!("the policy {POLICY} has other rules than {RULES}: rename it")));
     }
     Ok(text(&policy["ID"]))
 }
 
 /// The token's secret. An earlier attempt may have created it.
-fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, Failure> {
+fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, CommandError> {
     let description = description(secondary);
     let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[("policy", policy.to_owned())]);
-    let tokens = tokens.map_err(Failure::doing("Error listing tokens"))?;
+    let tokens = tokens.map_err(CommandError::context("Error listing tokens"))?;
     let token = match tokens.iter().find(|token| token["Description"] == description.as_str()) {
         Some(token) => client
             .get(&format!("/v1/acl/token/{}", text(&token["AccessorID"])), &[])
-            .map_err(Failure::doing("Error reading the replication token"))?,
+            .map_err(CommandError::context("Error reading the replication token"))?,
         None => create(client, "token", &json!({"Description": description, "Policies": [{"ID": policy}]}))?,
     };
     let secret = text(&token["SecretID"]);
     if secret.parse::<uuid::Uuid>().is_err() {
-        return Err(Failure::Refused("the replication token's secret is hidden: use a management token".to_owned()));
+        return Err(CommandError::Refused(
+            "the replication token's secret is hidden: use a management token".to_owned(),
+        ));
     }
     Ok(secret)
 }
 
-fn create(client: &Client, kind: &str, row: &Value) -> Result<Value, Failure> {
-    let created = client.expect(Method::PUT, &format!("/v1/acl/{kind}"), &[], row.to_string().into_bytes());
+fn create(client: &Client, kind: &str, row: &Value) -> Result<Value, CommandError> {
+    let created = client.send_ok(Method::PUT, &format!("/v1/acl/{kind}"), &[], row.to_string().into_bytes());
     created
         .and_then(|body| client.parse(&body))
-        .map_err(Failure::doing(format!("Error creating the replication {kind}")))
+        .map_err(CommandError::context(format!("Error creating the replication {kind}")))
 }
 
 fn text(value: &Value) -> String {

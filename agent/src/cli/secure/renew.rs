@@ -3,9 +3,9 @@
 use super::files::{CA, CERTIFICATE, KEY};
 use super::folder::{self, Folder};
 use super::{addresses, secret};
-use crate::cli::args::{text, texts, word};
+use crate::cli::args::{flag_value, text, texts};
 use crate::cli::tls::{days, now, valid_days};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
 
@@ -23,10 +23,10 @@ pub(crate) fn arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let selected = addresses(matches)?;
     let days = valid_days(matches)?;
-    let folders = match word(matches, "datacenter") {
+    let folders = match flag_value(matches, "datacenter") {
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
     };
@@ -36,7 +36,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         servers.extend(datacenter.servers().into_iter().map(|(number, address)| (datacenter, number, address)));
     }
     if let Some(unknown) = selected.iter().find(|address| !servers.iter().any(|(.., server)| server == *address)) {
-        return Err(Failure::Refused(format!(
+        return Err(CommandError::Refused(format!(
             "{unknown} is not a server in {}: add it with lictor secure add-server",
             folder.path.display()
         )));

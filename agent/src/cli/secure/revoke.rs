@@ -1,9 +1,9 @@
 //! `secure revoke`: withdraws the access of an invited machine. Its certificate is bound to its agent token.
 
 use super::{connection, folder};
-use crate::cli::args::word;
+use crate::cli::args::flag_value;
 use crate::cli::client::{self, Client};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::authorize::DNS_TOKEN;
@@ -38,20 +38,21 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let gone = matches.get_one::<bool>("gone") == Some(&true);
     let dry_run = matches.get_one::<bool>("dry-run") == Some(&true);
-    if gone && word(matches, "node").is_none() {
-        let (client, datacenter) = connect(matches, world)?;
+    if gone && flag_value(matches, "node").is_none() {
+        let (client, datacenter) = connect(matches, environment)?;
         return revoke_gone(&client, &datacenter, dry_run);
     }
     if gone || dry_run {
-        return Err(Failure::Usage("Give either a node, or -gone with or without -dry-run".to_owned()));
+        return Err(CommandError::Usage("Give either a node, or -gone with or without -dry-run".to_owned()));
     }
-    let node =
-        word(matches, "node").ok_or_else(|| Failure::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
-    let (client, datacenter) = connect(matches, world)?;
-    let mut tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    let node = flag_value(matches, "node")
+        .ok_or_else(|| CommandError::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
+    let (client, datacenter) = connect(matches, environment)?;
+    let mut tokens: Vec<Value> =
+        client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     tokens.retain(|token| !is_foreign(token, &datacenter));
     let described = |kind: &str| -> Vec<&Value> {
         let description = format!("{kind} {node:?}");
@@ -64,10 +65,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let member = members.iter().find(|member| is(&member["Name"], &node));
     if agent_tokens.is_empty() && dns_tokens.is_empty() {
         if registration.is_null() && member.is_none() {
-            return Err(Failure::Refused(format!("no node, member or token is named {node:?}: see lictor members")));
+            return Err(CommandError::Refused(format!(
+                "no node, member or token is named {node:?}: see lictor members"
+            )));
         }
         if !registration["Services"]["consul"].is_null() {
-            return Err(Failure::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "{node:?} is a server, whose certificate is valid until the CA is replaced: see \"A lost machine\" in the manual"
             )));
         }
@@ -95,21 +98,25 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     Ok(Output::text(report))
 }
 
-fn delete(client: &Client, token: &Value) -> Result<(), Failure> {
+fn delete(client: &Client, token: &Value) -> Result<(), CommandError> {
     let path = format!("/v1/acl/token/{}", accessor(token));
-    client.expect(Method::DELETE, &path, &[], Vec::new()).map(drop).map_err(Failure::doing("Error deleting a token"))
+    client
+        .send_ok(Method::DELETE, &path, &[], Vec::new())
+        .map(drop)
+        .map_err(CommandError::context("Error deleting a token"))
 }
 
-fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, Failure> {
-    let tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, CommandError> {
+    let tokens: Vec<Value> =
+        client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     let mut present = BTreeSet::new();
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
-        let response = client.ask(Method::GET, path, &[("consistent", String::new())], Vec::new())?;
+        let response = client.send_blocking(Method::GET, path, &[("consistent", String::new())], Vec::new())?;
         if response.status != 200 {
             return Err(client::ClientError::from(response).into());
         }
         if response.is_filtered() {
-            return Err(Failure::Refused(
+            return Err(CommandError::Refused(
                 "Hidden nodes would count as gone: use a token with node:read for all nodes".to_owned(),
             ));
         }
@@ -158,15 +165,15 @@ fn gone<'a>(
 }
 
 /// Removes the node from the members and the catalog, and reports the result.
-fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String, Failure> {
+fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String, CommandError> {
     if member.is_some() {
         let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-        let response = client.expect(Method::PUT, &path, &[("prune", String::new())], Vec::new());
-        response.map_err(Failure::doing("Error removing the member, after its tokens were deleted"))?;
+        let response = client.send_ok(Method::PUT, &path, &[("prune", String::new())], Vec::new());
+        response.map_err(CommandError::context("Error removing the member, after its tokens were deleted"))?;
     }
     let response =
-        client.expect(Method::PUT, "/v1/catalog/deregister", &[], json!({"Node": node}).to_string().into_bytes());
-    response.map_err(Failure::doing("Error deregistering the node, after its tokens were deleted"))?;
+        client.send_ok(Method::PUT, "/v1/catalog/deregister", &[], json!({"Node": node}).to_string().into_bytes());
+    response.map_err(CommandError::context("Error deregistering the node, after its tokens were deleted"))?;
     Ok(if member.is_some_and(|member| member["Status"] == MemberStatus::Alive.code()) {
         format!(
             "==> Removed {node} from the catalog. It is a member while it gossips: run this again once it has failed\n"
@@ -186,14 +193,14 @@ fn accessor(token: &Value) -> &str {
 }
 
 /// A client in the node's datacenter, because only its agents can remove a member, and the name of that datacenter.
-fn connect(matches: &ArgMatches, world: &World) -> Result<(Client, String), Failure> {
-    let exists = word(matches, "folder").is_some_and(|path| Path::new(&path).exists());
+fn connect(matches: &ArgMatches, environment: &Environment) -> Result<(Client, String), CommandError> {
+    let exists = flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists());
     let client = if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
-        world.client(matches)?
+        environment.client(matches)?
     } else {
-        connection::connect(matches, world, &connection::selected(matches, world)?)?
+        connection::connect(matches, environment, &connection::selected(matches, environment)?)?
     };
-    let datacenter = connection::datacenter(&client, word(matches, "datacenter").as_deref())?;
+    let datacenter = connection::datacenter(&client, flag_value(matches, "datacenter").as_deref())?;
     Ok((client, datacenter))
 }
 

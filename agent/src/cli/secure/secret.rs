@@ -2,7 +2,7 @@
 
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE};
 use super::folder::{Cluster, Folder, MANAGEMENT_TOKEN};
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use serde_json::{Map, Value, json};
 
 /// Where the chart mounts it.
@@ -14,7 +14,7 @@ const FILE: &str = "secret.json";
 const SET_BY_CHART: [&str; 6] = ["addresses", "bind_addr", "bootstrap", "bootstrap_expect", "data_dir", "retry_join"];
 
 /// Writes it from the folder's other files, and returns how to apply it.
-pub(super) fn write(folder: &Folder, name: &str) -> Result<String, Failure> {
+pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError> {
     let dir = folder.model_server()?;
     let Cluster { datacenter, domain, .. } = &folder.cluster;
     let mut data = json!({"server-name": format!("server.{datacenter}.{domain}")});

@@ -3,13 +3,13 @@
 pub(crate) mod deregister;
 pub(crate) mod register;
 
-use super::verb::Failure;
+use super::verb::CommandError;
 use lictor_config as config;
 use serde_json::Value;
 use std::path::PathBuf;
 
 /// The services defined in files, each with the name of its file, and the warnings about the files.
-pub(super) fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), Failure> {
+pub(super) fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), CommandError> {
     let mut all = Vec::new();
     let mut warnings = Vec::new();
     for path in paths {

@@ -3,7 +3,7 @@
 use crate::cli::args::{text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command, value_parser};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
@@ -23,39 +23,39 @@ pub(crate) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let paths: Vec<PathBuf> = matches.get_many("files").into_iter().flatten().cloned().collect();
     let named = matches.get_one::<String>("name").is_some();
     if !named && matches.contains_id("check") {
-        return Err(Failure::Usage("-check needs -name; a file defines its own checks".to_owned()));
+        return Err(CommandError::Usage("-check needs -name; a file defines its own checks".to_owned()));
     }
     if matches.contains_id("check-interval") && !matches.contains_id("check") {
-        return Err(Failure::Usage("-check-interval needs -check".to_owned()));
+        return Err(CommandError::Usage("-check-interval needs -check".to_owned()));
     }
     let (definitions, stderr) = match (paths.is_empty(), named) {
         (true, false) => {
             let text = "Service registration requires at least one file, or -name; see -help";
-            return Err(Failure::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         }
-        (false, true) => return Err(Failure::Usage("Give files or flags, not both".to_owned())),
+        (false, true) => return Err(CommandError::Usage("Give files or flags, not both".to_owned())),
         (true, true) => (vec![("the flags".to_owned(), from_flags(matches)?)], String::new()),
         // All of them are checked before the first is sent.
         (false, false) => super::read(&paths)?,
     };
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     let mut lines = String::new();
     for (file, definition) in &definitions {
         let name = super::text(definition, "name").unwrap_or_default();
         let body = definition.to_string().into_bytes();
         client
-            .expect(reqwest::Method::PUT, "/v1/agent/service/register", &[], body)
-            .map_err(Failure::doing(format!("Error registering service {name:?} of {file}")))?;
+            .send_ok(reqwest::Method::PUT, "/v1/agent/service/register", &[], body)
+            .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
         lines.push_str(&format!("Registered service: {name}\n"));
     }
     Ok(Output { stderr, ..Output::text(lines) })
 }
 
-fn from_flags(matches: &ArgMatches) -> Result<Value, Failure> {
+fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
     let text = |flag: &str| matches.get_one::<String>(flag).cloned();
     let many = |flag: &str| matches.get_many::<String>(flag).into_iter().flatten();
     let mut definition = Map::new();
@@ -72,7 +72,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, Failure> {
     if !tags.is_empty() {
         definition.insert("Tags".to_owned(), json!(tags));
     }
-    let bad = |flag: &str, value: &str, form: &str| Failure::Usage(format!("-{flag}={value}: write {form}"));
+    let bad = |flag: &str, value: &str, form: &str| CommandError::Usage(format!("-{flag}={value}: write {form}"));
     let mut meta = Map::new();
     for pair in many("meta") {
         let (key, value) = pair.split_once('=').ok_or_else(|| bad("meta", pair, "key=value"))?;
@@ -95,7 +95,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, Failure> {
     }
     // The sidecar's variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
-    let checks = options.check_definitions().map_err(|error| Failure::Usage(error.to_string()))?;
+    let checks = options.check_definitions().map_err(|error| CommandError::Usage(error.to_string()))?;
     if !checks.is_empty() {
         definition.insert("Checks".to_owned(), checks.into());
     }

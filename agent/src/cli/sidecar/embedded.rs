@@ -5,7 +5,7 @@ use crate::cli::agent;
 use crate::cli::args::text;
 use crate::cli::os;
 use crate::cli::secure::invitation::Invitation;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use clap::Command;
 use clap::parser::ValueSource;
 use lictor_base::cause::cause;
@@ -64,18 +64,18 @@ pub(super) struct Embedded {
 
 impl AgentConfig {
     /// `None` if the sidecar uses an external agent.
-    pub(super) fn read(flags: &Flags<'_>) -> Result<Option<Self>, Failure> {
+    pub(super) fn read(flags: &Flags<'_>) -> Result<Option<Self>, CommandError> {
         let is_given = |flag: &str| flags.matches.value_source(flag) == Some(ValueSource::CommandLine);
         if !is_requested(flags) {
             let agent = agent_flags();
             let mut ids = agent.get_arguments().map(|flag| flag.get_id().as_str());
             return match ids.find(|id| is_given(id) && !SHARED.contains(id)) {
-                Some(id) => Err(Failure::Usage(format!("-{id} configures the embedded agent: also give -join"))),
+                Some(id) => Err(CommandError::Usage(format!("-{id} configures the embedded agent: also give -join"))),
                 None => Ok(None),
             };
         }
         if is_given("http-addr") {
-            return Err(Failure::Usage(
+            return Err(CommandError::Usage(
                 "give -http-addr for an external agent or -join for an embedded one".to_owned(),
             ));
         }
@@ -93,30 +93,32 @@ impl AgentConfig {
         }
         let (sources, resolved) = agent::load(args)?;
         if resolved.server {
-            return Err(Failure::Usage("the embedded agent cannot be a server: run lictor agent for that".to_owned()));
+            return Err(CommandError::Usage(
+                "the embedded agent cannot be a server: run lictor agent for that".to_owned(),
+            ));
         }
         Ok(Some(Self { resolved, sources, data_dir }))
     }
 
     /// Where the sidecar reaches the agent.
-    pub(super) fn http_address(&self) -> Result<String, Failure> {
+    pub(super) fn http_address(&self) -> Result<String, CommandError> {
         let remedy = "the embedded agent needs plain HTTP: set ports.http, or a unix socket in addresses.http";
-        own_address(&self.resolved).ok_or_else(|| Failure::Usage(remedy.to_owned()))
+        own_address(&self.resolved).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
     }
 
-    pub(super) fn spawn(self, log: (Arc<Monitor>, SetLevel)) -> Result<Embedded, Failure> {
-        let sources = agent::follow(self.sources, &self.resolved)?;
+    pub(super) fn spawn(self, log: (Arc<Monitor>, SetLevel)) -> Result<Embedded, CommandError> {
+        let sources = agent::with_watches(self.sources, &self.resolved)?;
         let agent = EmbeddedAgent::spawn(self.resolved, sources, log)
-            .map_err(|error| Failure::Refused(format!("cannot start the embedded agent: {}", cause(&error))))?;
+            .map_err(|error| CommandError::Refused(format!("cannot start the embedded agent: {}", cause(&error))))?;
         Ok(Embedded { agent, _data_dir: self.data_dir })
     }
 }
 
 /// Writes the invited agent's configuration into its data directory, and returns where it is.
-fn accept(invitation: &str, flags: &Flags<'_>) -> Result<PathBuf, Failure> {
+fn accept(invitation: &str, flags: &Flags<'_>) -> Result<PathBuf, CommandError> {
     let invitation = Invitation::decode(invitation)?;
     let remedy = "-invitation needs -data-dir: an invitation works once, and the agent keeps its identity there";
-    let data_dir = flags.matches.get_one::<String>("data-dir").ok_or_else(|| Failure::Usage(remedy.to_owned()))?;
+    let data_dir = flags.matches.get_one::<String>("data-dir").ok_or_else(|| CommandError::Usage(remedy.to_owned()))?;
     let path = std::path::absolute(Path::new(data_dir).join("invitation"));
     let path = path.map_err(|error| usage("data-dir", data_dir, cause(&error)))?;
     invitation.write(&path)?;
@@ -127,7 +129,7 @@ fn accept(invitation: &str, flags: &Flags<'_>) -> Result<PathBuf, Failure> {
 struct TemporaryDir(PathBuf);
 
 impl TemporaryDir {
-    fn new() -> Result<Self, Failure> {
+    fn new() -> Result<Self, CommandError> {
         let parent = std::env::temp_dir();
         let created = random_uuid().and_then(|id| {
             let path = parent.join(format!("lictor-sidecar-{id}"));
@@ -136,7 +138,7 @@ impl TemporaryDir {
         created.map_err(|error| {
             let parent = parent.display();
             let cause = cause(&error);
-            Failure::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
+            CommandError::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
         })
     }
 }

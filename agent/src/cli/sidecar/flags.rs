@@ -1,9 +1,9 @@
 //! The flags of `sidecar`. Each can also be set by a variable: `-check-interval` by `LICTOR_SIDECAR_CHECK_INTERVAL`.
 
 use super::embedded;
-use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::os;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use crate::cli::{client, services};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -114,8 +114,8 @@ pub(super) struct ServiceFile {
     pub(super) warnings: String,
 }
 
-pub(super) fn usage(flag: &str, value: &str, remedy: impl std::fmt::Display) -> Failure {
-    Failure::Usage(format!("-{flag}={value}: {remedy}"))
+pub(super) fn usage(flag: &str, value: &str, remedy: impl std::fmt::Display) -> CommandError {
+    CommandError::Usage(format!("-{flag}={value}: {remedy}"))
 }
 
 fn variable_name(flag: &str) -> String {
@@ -137,31 +137,36 @@ impl Flags<'_> {
     }
 
     pub(super) fn one(&self, flag: &str) -> Option<String> {
-        words(self.matches, flag).pop().or_else(|| self.variable(flag)).filter(|text| !text.is_empty())
+        flag_values(self.matches, flag).pop().or_else(|| self.variable(flag)).filter(|text| !text.is_empty())
     }
 
     pub(super) fn many(&self, flag: &str) -> Vec<String> {
-        let given = words(self.matches, flag);
+        let given = flag_values(self.matches, flag);
         match self.variable(flag).filter(|_| given.is_empty()) {
             Some(list) => list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect(),
             None => given,
         }
     }
 
-    fn parsed<T>(&self, flag: &str, remedy: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>, Failure> {
+    fn parsed<T>(
+        &self,
+        flag: &str,
+        remedy: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, CommandError> {
         self.one(flag).map(|text| parse(&text).ok_or_else(|| usage(flag, &text, remedy))).transpose()
     }
 
-    fn duration(&self, flag: &str, default_seconds: u64) -> Result<Duration, Failure> {
+    fn duration(&self, flag: &str, default_seconds: u64) -> Result<Duration, CommandError> {
         let given = self.parsed(flag, NOTATION, |text| parse_duration(text).ok())?;
         Ok(given.unwrap_or_else(|| Duration::from_secs(default_seconds)))
     }
 
-    fn positive(&self, flag: &str) -> Result<Option<u16>, Failure> {
+    fn positive(&self, flag: &str) -> Result<Option<u16>, CommandError> {
         self.parsed(flag, "write a number from 1 to 65535", |text| text.parse().ok().map(NonZeroU16::get))
     }
 
-    fn is_on(&self, flag: &str) -> Result<bool, Failure> {
+    fn is_on(&self, flag: &str) -> Result<bool, CommandError> {
         if self.matches.value_source(flag) == Some(ValueSource::CommandLine) {
             return Ok(is_on(self.matches, flag));
         }
@@ -173,7 +178,7 @@ impl Flags<'_> {
     }
 
     /// `upstreams`: all of them, if they are known at the start.
-    pub(crate) fn proxy_options(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Options, Failure> {
+    pub(crate) fn proxy_options(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Options, CommandError> {
         let mut options = Options::new(self.is_on("access-log")?, self.is_on("forwarded-for")?);
         for (flag, timer) in [
             ("connect-timeout", Timer::Connect),
@@ -188,7 +193,7 @@ impl Flags<'_> {
         Ok(options)
     }
 
-    pub(super) fn options(&self, settings: &Settings) -> Result<Options, Failure> {
+    pub(super) fn options(&self, settings: &Settings) -> Result<Options, CommandError> {
         let upstreams = settings.mesh.is_none().then_some(&*settings.upstreams);
         let awaited = self.many("wait-for");
         if let Some(name) =
@@ -200,7 +205,7 @@ impl Flags<'_> {
         Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
     }
 
-    fn stop_signal(&self) -> Result<Option<Signal>, Failure> {
+    fn stop_signal(&self) -> Result<Option<Signal>, CommandError> {
         use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
         self.parsed("stop-signal", "write TERM, INT, QUIT, HUP, USR1, USR2 or WINCH", |text| {
             let name = format!("SIG{}", text.to_uppercase().trim_start_matches("SIG"));
@@ -209,23 +214,23 @@ impl Flags<'_> {
         })
     }
 
-    fn connect(&self, upstreams: &[UpstreamSpec]) -> Result<Option<ConnectOptions>, Failure> {
+    fn connect(&self, upstreams: &[UpstreamSpec]) -> Result<Option<ConnectOptions>, CommandError> {
         let port = self.positive("connect-port")?;
         if !self.is_on("connect")? {
             return port.map_or(Ok(None), |port| Err(usage("connect-port", &port.to_string(), "also give -connect")));
         }
         if let Some(tagged) = upstreams.iter().find(|upstream| upstream.tag.is_some()) {
             let remedy = "the mesh has no tags; select instances with the subsets of a service-resolver";
-            return Err(Failure::Usage(format!("the upstream {:?}: {remedy}", tagged.to_string())));
+            return Err(CommandError::Usage(format!("the upstream {:?}: {remedy}", tagged.to_string())));
         }
         if let Some(upstream) = upstreams.iter().find(|upstream| !upstream.failover.is_empty()) {
             let remedy = "in the mesh, list the datacenters in the Failover of a service-resolver";
-            return Err(Failure::Usage(format!("the upstream {:?}: {remedy}", upstream.to_string())));
+            return Err(CommandError::Usage(format!("the upstream {:?}: {remedy}", upstream.to_string())));
         }
         Ok(Some(ConnectOptions { port, upstreams: upstreams.to_vec() }))
     }
 
-    pub(super) fn service_file(&self) -> Result<ServiceFile, Failure> {
+    pub(super) fn service_file(&self) -> Result<ServiceFile, CommandError> {
         let Some(path) = self.one("service") else { return Ok(ServiceFile::default()) };
         let (definitions, warnings) = services::read(&[path.as_str().into()])?;
         let [(_, definition)] = definitions.as_slice() else {
@@ -236,20 +241,20 @@ impl Flags<'_> {
         Ok(ServiceFile { fields: definition.as_object().cloned(), token, warnings })
     }
 
-    pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, Failure> {
+    pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, CommandError> {
         let upstreams = self.upstreams()?;
-        let command = words(self.matches, "program");
+        let command = flag_values(self.matches, "program");
         let service = self.service(file, self.connect(&upstreams)?)?;
         let mesh = match (&service, self.is_on("connect")?) {
             (Some(service), true) => Some(MeshProxy::Registered(service.proxy_id())),
             (None, true) => {
-                return Err(Failure::Usage("-connect needs an identity: also give -name or -service".to_owned()));
+                return Err(CommandError::Usage("-connect needs an identity: also give -name or -service".to_owned()));
             }
             (_, false) => None,
         };
         if service.is_none() && upstreams.is_empty() {
             let remedy = "Nothing to do: give -name or -service, -upstream or -http-upstream; see lictor sidecar -h";
-            return Err(Failure::Usage(remedy.to_owned()));
+            return Err(CommandError::Usage(remedy.to_owned()));
         }
         let restart = self.parsed("restart", "write no or on-failure", |text| match text {
             "no" => Some(false),
@@ -275,7 +280,7 @@ impl Flags<'_> {
     }
 
     /// Settings with nothing to do, apart from those of [`proxy_flags`].
-    pub(crate) fn proxy_settings(&self) -> Result<Settings, Failure> {
+    pub(crate) fn proxy_settings(&self) -> Result<Settings, CommandError> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
         })?;
@@ -301,7 +306,7 @@ impl Flags<'_> {
     }
 
     /// Options with only those of [`check_flags`].
-    pub(crate) fn check_options(&self) -> Result<ServiceOptions, Failure> {
+    pub(crate) fn check_options(&self) -> Result<ServiceOptions, CommandError> {
         let check_interval = self.duration("check-interval", 2)?;
         Ok(ServiceOptions { checks: self.many("check"), check_interval, ..ServiceOptions::default() })
     }
@@ -310,10 +315,12 @@ impl Flags<'_> {
         &self,
         file: Option<Map<String, Value>>,
         connect: Option<ConnectOptions>,
-    ) -> Result<Option<Definition>, Failure> {
+    ) -> Result<Option<Definition>, CommandError> {
         if file.is_none() && self.one("name").is_none() {
             return match SERVICE_FLAGS.iter().find(|flag| self.one(flag).is_some()) {
-                Some(flag) => Err(Failure::Usage(format!("-{flag} describes a service: also give -name or -service"))),
+                Some(flag) => {
+                    Err(CommandError::Usage(format!("-{flag} describes a service: also give -name or -service")))
+                }
                 None => Ok(None),
             };
         }
@@ -335,10 +342,10 @@ impl Flags<'_> {
             ..self.check_options()?
         };
         let definition = Definition::new(file.unwrap_or_default(), &options, &os::host::name());
-        definition.map(Some).map_err(|error| Failure::Usage(error.to_string()))
+        definition.map(Some).map_err(|error| CommandError::Usage(error.to_string()))
     }
 
-    fn upstreams(&self) -> Result<Vec<UpstreamSpec>, Failure> {
+    fn upstreams(&self) -> Result<Vec<UpstreamSpec>, CommandError> {
         let bind = self.parsed("upstream-bind", "write an IP address", |text| text.parse().ok())?;
         let bind = bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let mut upstreams = Vec::new();
@@ -351,11 +358,11 @@ impl Flags<'_> {
     }
 
     /// The log of a sidecar without an embedded agent.
-    pub(crate) fn log(&self) -> Result<LogConfig, Failure> {
+    pub(crate) fn log(&self) -> Result<LogConfig, CommandError> {
         let named = |name: String| {
             LogLevel::named(&name).ok_or_else(|| usage("log-level", &name, "write trace, debug, info, warn or error"))
         };
-        let level = word(self.matches, "log-level").map(named).transpose()?;
+        let level = flag_value(self.matches, "log-level").map(named).transpose()?;
         let json = is_on(self.matches, "log-json");
         Ok(LogConfig {
             level: level.unwrap_or(LogLevel::Info),

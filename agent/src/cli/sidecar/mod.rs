@@ -6,7 +6,7 @@ mod flags;
 pub(crate) use flags::{Flags, arguments, check_flags, proxy_flags};
 
 use super::client::Client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::ArgMatches;
 use embedded::AgentConfig;
 use lictor_base::time::Instant;
@@ -23,10 +23,10 @@ use tokio::sync::Notify;
 /// How often the token file is read between requests, or while it is unusable.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let flags = Flags { matches, env: world.env };
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let flags = Flags { matches, env: environment.env };
     let file = flags.service_file()?;
-    let mut options = world.client_options(matches)?;
+    let mut options = environment.client_options(matches)?;
     options.default_token(&file.token);
     let settings = flags.settings(file.fields)?;
     let extras = flags.options(&settings)?;
@@ -34,7 +34,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 
     let config = AgentConfig::read(&flags)?;
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
-    let log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
+    let log = log::start_on_stderr(&log_config).map_err(CommandError::Refused)?;
     file.warnings.lines().for_each(|warning| tracing::warn!("{warning}"));
     for name in flags::unknown_variables() {
         tracing::warn!("{name} is ignored: it names no flag that a variable can set; see lictor sidecar -h");
@@ -49,7 +49,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 /// Runs a sidecar that has an external agent.
-pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, Failure> {
+pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, CommandError> {
     AgentClient::new(client, None).run(sidecar)
 }
 
@@ -75,7 +75,7 @@ impl<'a> AgentClient<'a> {
         }
     }
 
-    fn run(&self, sidecar: &Sidecar) -> Result<Output, Failure> {
+    fn run(&self, sidecar: &Sidecar) -> Result<Output, CommandError> {
         let code = self.client.block_on(async {
             tokio::select! {
                 code = sidecar.run(self, self.exit()) => code,

@@ -3,7 +3,7 @@
 use crate::cli::client::{Client, ClientError};
 use crate::cli::os;
 use crate::cli::progress::Progress;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
@@ -32,19 +32,19 @@ pub(super) enum SaveError {
     Verify { path: PathBuf, source: snapshot::Error },
 }
 
-impl From<SaveError> for Failure {
+impl From<SaveError> for CommandError {
     fn from(error: SaveError) -> Self {
         match error {
-            SaveError::Request(error) => Self::doing("Error requesting snapshot")(error),
+            SaveError::Request(error) => Self::context("Error requesting snapshot")(error),
             other => Self::Refused(other.to_string()),
         }
     }
 }
 
 /// A private file that is removed with this value, unless it was renamed.
-pub(super) struct Unverified(PathBuf);
+pub(super) struct UnverifiedFile(PathBuf);
 
-impl Unverified {
+impl UnverifiedFile {
     pub(super) fn create(target: &Path) -> io::Result<(Self, File)> {
         let mut path = target.as_os_str().to_owned();
         path.push(UNVERIFIED);
@@ -61,7 +61,7 @@ impl Unverified {
     }
 }
 
-impl Drop for Unverified {
+impl Drop for UnverifiedFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
@@ -75,12 +75,12 @@ pub(super) async fn save(
     progress: &Progress,
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
-    let (unverified, mut file) = Unverified::create(path).map_err(unwritten)?;
+    let (unverified, mut file) = UnverifiedFile::create(path).map_err(unwritten)?;
     let mut response = client.open("/v1/snapshot", query).await?;
     let may_be_outdated = may_be_outdated(response.headers());
-    while let Some(piece) = client.piece(&mut response).await? {
-        progress.inc(piece.len() as u64);
-        file.write_all(&piece).map_err(unwritten)?;
+    while let Some(chunk) = client.chunk(&mut response).await? {
+        progress.inc(chunk.len() as u64);
+        file.write_all(&chunk).map_err(unwritten)?;
     }
     // On another thread, since a large file takes longer than a session lives without renewal.
     let verified = tokio::task::spawn_blocking(move || {

@@ -6,7 +6,7 @@ mod download;
 use super::client;
 use super::format::{self, Format};
 use super::progress::Progress;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
@@ -23,9 +23,9 @@ fn file_argument() -> Arg {
     Arg::new("file").value_name("FILE").help("The snapshot")
 }
 
-fn file(matches: &ArgMatches) -> Result<PathBuf, Failure> {
+fn file(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
     let file = matches.get_one::<String>("file").filter(|file| !file.is_empty());
-    file.map(PathBuf::from).ok_or_else(|| Failure::Usage("Missing FILE argument".to_owned()))
+    file.map(PathBuf::from).ok_or_else(|| CommandError::Usage("Missing FILE argument".to_owned()))
 }
 
 pub(crate) fn save_arguments(command: Command) -> Command {
@@ -45,7 +45,7 @@ pub(crate) fn save_arguments(command: Command) -> Command {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Myself {
+struct AgentSelf {
     config: Config,
     stats: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -59,21 +59,21 @@ struct Config {
 }
 
 /// The error for a file that cannot be used, with its name.
-fn failed<'a>(doing: &'a str, path: &'a Path) -> impl Fn(std::io::Error) -> Failure + Copy + 'a {
-    move |error| Failure::Refused(format!("Error {doing} snapshot file {}: {}", path.display(), cause(&error)))
+fn failed<'a>(context: &'a str, path: &'a Path) -> impl Fn(std::io::Error) -> CommandError + Copy + 'a {
+    move |error| CommandError::Refused(format!("Error {context} snapshot file {}: {}", path.display(), cause(&error)))
 }
 
 /// The file to write. Links are followed; devices, pipes and directories are refused, since the snapshot would replace
 /// them.
-fn target(path: PathBuf) -> Result<PathBuf, Failure> {
+fn target(path: PathBuf) -> Result<PathBuf, CommandError> {
     let refuse =
-        |problem: &str| Err(Failure::Usage(format!("Error writing snapshot file {}: {problem}", path.display())));
+        |problem: &str| Err(CommandError::Usage(format!("Error writing snapshot file {}: {problem}", path.display())));
     if path.as_os_str() == "-" {
         return refuse("a snapshot is read back before it counts, so it needs a file; one of this name is ./-");
     }
     match std::fs::metadata(&path) {
-        Ok(there) if there.is_file() => std::fs::canonicalize(&path).map_err(failed("writing", &path)),
-        Ok(there) if there.is_dir() => refuse("it is a directory; give the name of a file in it"),
+        Ok(metadata) if metadata.is_file() => std::fs::canonicalize(&path).map_err(failed("writing", &path)),
+        Ok(metadata) if metadata.is_dir() => refuse("it is a directory; give the name of a file in it"),
         Ok(_) => refuse("it is no regular file; give the name of one, or of one that is to be made"),
         // A link to a file that does not exist yet.
         Err(_) if path.is_symlink() => {
@@ -85,7 +85,7 @@ fn target(path: PathBuf) -> Result<PathBuf, Failure> {
 }
 
 /// A regular file, with its size.
-fn regular(path: &Path) -> Result<(File, u64), Failure> {
+fn regular(path: &Path) -> Result<(File, u64), CommandError> {
     let found = std::fs::metadata(path).map_err(failed("opening", path))?;
     if !found.is_file() {
         return Err(failed("opening", path)(std::io::Error::other("it is no regular file")));
@@ -94,19 +94,19 @@ fn regular(path: &Path) -> Result<(File, u64), Failure> {
 }
 
 /// The file's name with the requested details added before its last extension.
-fn named(file: &Path, words: &str, myself: &Myself) -> Result<PathBuf, Failure> {
+fn named(file: &Path, words: &str, agent_self: &AgentSelf) -> Result<PathBuf, CommandError> {
     let mut stem = file.file_stem().unwrap_or_default().to_owned();
     for word in words.split(',').map(str::trim) {
         let value = match word {
-            "version" => myself.config.version.as_str(),
-            "dc" => myself.config.datacenter.as_str(),
-            "node" => myself.config.node_name.as_str(),
+            "version" => agent_self.config.version.as_str(),
+            "dc" => agent_self.config.datacenter.as_str(),
+            "node" => agent_self.config.node_name.as_str(),
             "status" => {
-                let leads = myself.stats.get("consul").and_then(|stats| stats.get("leader"));
+                let leads = agent_self.stats.get("consul").and_then(|stats| stats.get("leader"));
                 if leads.is_some_and(|leads| leads == "true") { "leader" } else { "follower" }
             }
             other => {
-                return Err(Failure::Usage(format!(
+                return Err(CommandError::Usage(format!(
                     "unsupported value {other:?} of -append-filename: it may be version, dc, node and status"
                 )));
             }
@@ -121,12 +121,12 @@ fn named(file: &Path, words: &str, myself: &Myself) -> Result<PathBuf, Failure> 
     Ok(file.with_file_name(stem))
 }
 
-pub(crate) fn save(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn save(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let mut path = file(matches)?;
-    let client = world.client(matches)?;
+    let client = environment.client(matches)?;
     if let Some(words) = matches.get_one::<String>("append-filename") {
-        let myself = client.get("/v1/agent/self", &[]).map_err(Failure::doing("Error querying agent"))?;
-        path = named(&path, words, &myself)?;
+        let agent_self = client.get("/v1/agent/self", &[]).map_err(CommandError::context("Error querying agent"))?;
+        path = named(&path, words, &agent_self)?;
     }
     let path = target(path)?;
     let progress = Progress::unbounded("saving");
@@ -145,12 +145,12 @@ pub(crate) fn restore_arguments(command: Command) -> Command {
     )
 }
 
-pub(crate) fn restore(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let (file, size) = regular(&file(matches)?)?;
     let progress = Progress::of("restoring", size);
-    let restored = world.client(matches)?.send_file("/v1/snapshot", file, size, progress.clone());
+    let restored = environment.client(matches)?.send_file("/v1/snapshot", file, size, progress.clone());
     progress.finish();
-    let (headers, response) = restored.map_err(Failure::doing("Error restoring snapshot"))?;
+    let (headers, response) = restored.map_err(CommandError::context("Error restoring snapshot"))?;
     // There is a report only for a snapshot of Consul.
     let report: Report = serde_json::from_slice(&response).unwrap_or_default();
     let warning =
@@ -174,10 +174,10 @@ pub(crate) fn inspect_arguments(command: Command) -> Command {
         .arg(format::flag())
 }
 
-pub(crate) fn inspect(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn inspect(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let path = file(matches)?;
     let backup = read(File::open(&path).map_err(failed("opening", &path))?)
-        .map_err(|error| Failure::Refused(format!("Error reading snapshot file {}: {error}", path.display())))?;
+        .map_err(|error| CommandError::Refused(format!("Error reading snapshot file {}: {error}", path.display())))?;
     let kv = (matches.get_one::<bool>("kvdetails") == Some(&true)).then(|| {
         let depth = matches.get_one::<usize>("kvdepth").copied().unwrap_or(2).max(1);
         let filter = matches.get_one::<String>("kvfilter").map(String::as_str).unwrap_or_default();
@@ -219,10 +219,10 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
         let mut total = 0;
         for (name, count, bytes) in rows {
             total += bytes;
-            lines.push([name, count.to_string(), human(bytes)]);
+            lines.push([name, count.to_string(), format_size(bytes)]);
         }
         lines.push(["----"; 3].map(str::to_owned));
-        lines.push(["Total".to_owned(), String::new(), human(total)]);
+        lines.push(["Total".to_owned(), String::new(), format_size(total)]);
         lines.iter().map(|[a, b, c]| format!(" {}\n", format!("{a:<28} {b:<10} {c}").trim_end())).collect::<String>()
     };
     let all = backup.census.iter().map(|count| (count.name.to_owned(), count.records, count.bytes));
@@ -243,7 +243,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
     text
 }
 
-fn human(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 

@@ -19,7 +19,7 @@ const SESSION_CHECK: &str = "kubernetes-sync";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CatalogError {
-    #[error("{}", .0.with_rule())]
+    #[error("{}", .0.message_with_missing_rule())]
     Request(#[from] ClientError),
     #[error("the node {0} was not created by a Kubernetes sync: choose another -node-name")]
     ForeignNode(String),

@@ -14,9 +14,9 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use super::args::{is_on, required, text, texts, word, words};
+use super::args::{flag_value, flag_values, is_on, required, text, texts};
 use super::client;
-use super::verb::{Failure, Output, World};
+use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
@@ -63,18 +63,18 @@ impl Settings {
 }
 
 /// A list or a pattern would match nothing, and so remove all instances.
-fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, Failure> {
-    let names = words(matches, flag);
+fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, CommandError> {
+    let names = flag_values(matches, flag);
     let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     match names.iter().find(|name| !is_name(name)) {
-        Some(name) => Err(Failure::Usage(format!("-{flag}: {name:?} is no namespace; repeat the flag for each"))),
+        Some(name) => Err(CommandError::Usage(format!("-{flag}: {name:?} is no namespace; repeat the flag for each"))),
         None => Ok(names),
     }
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let settings = Settings {
-        kubeconfig: word(matches, "kubeconfig"),
+        kubeconfig: flag_value(matches, "kubeconfig"),
         node: required(matches, "node-name")?.to_lowercase(),
         allowed: namespaces(matches, "allow-namespace")?,
         denied: namespaces(matches, "deny-namespace")?,
@@ -84,11 +84,11 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         critical_when_stopped: is_on(matches, "critical-when-stopped"),
     };
     let level = LogLevel::named(&required(matches, "log-level")?)
-        .ok_or_else(|| Failure::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
+        .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
     let json = is_on(matches, "log-json");
     let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
-    let _log = log::start(&log).map_err(Failure::Refused)?;
-    signals::survive_harmless().map_err(Failure::no_signals)?;
-    let client = world.client(matches)?;
+    let _log = log::start(&log).map_err(CommandError::Refused)?;
+    signals::survive_harmless().map_err(CommandError::no_signals)?;
+    let client = environment.client(matches)?;
     client.block_on(runner::run(&client, &settings)).map(|()| Output::default())
 }

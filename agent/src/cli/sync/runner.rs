@@ -9,9 +9,9 @@ use super::mirror::Mirror;
 use super::objects::{Slice, decode, node_address};
 use super::source::{Source, cluster_id};
 use crate::cli::client::Client;
-use crate::cli::lock::hold::{Holder, Life, LockError};
+use crate::cli::lock::hold::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_api::conditions::SYNC_PREFIX;
 use lictor_base::time::Instant;
 use lictor_cloud::k8s::Cluster;
@@ -47,7 +47,7 @@ enum SyncError {
     Watch(String),
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    #[error("cannot hold the lock: {}", if let LockError::Asking(error) = .0 { error.with_rule() } else { .0.to_string() })]
+    #[error("cannot hold the lock: {}", if let LockError::Request(error) = .0 { error.message_with_missing_rule() } else { .0.to_string() })]
     Lock(#[from] LockError),
 }
 
@@ -60,15 +60,15 @@ struct Runner<'a> {
 }
 
 /// Returns after a signal, or if the node is not this cluster's.
-pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Failure> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(Failure::no_signals)?;
+pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), CommandError> {
+    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
     let cluster =
-        Cluster::find(settings.kubeconfig.clone()).await.map_err(|error| Failure::Refused(error.to_string()))?;
+        Cluster::find(settings.kubeconfig.clone()).await.map_err(|error| CommandError::Refused(error.to_string()))?;
     let catalog = Catalog { client, settings, sequencer: None };
     let runner = Runner { catalog, cluster, reported: RefCell::default(), logged: RefCell::default() };
     while let Err(error) = runner.attempt(&mut stop).await {
         if matches!(error, SyncError::Catalog(CatalogError::ForeignNode(_) | CatalogError::OtherCluster(_))) {
-            return Err(Failure::Refused(error.to_string()));
+            return Err(CommandError::Refused(error.to_string()));
         }
         runner.log(vec![error.to_string()]);
         if timeout(SESSION_DELAY, stop.next()).await.is_ok() {
@@ -82,14 +82,14 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Fail
 impl<'a> Runner<'a> {
     /// One session. It ends without an error only by a signal.
     async fn attempt(&self, stop: &mut Signals) -> Result<(), SyncError> {
-        let (mut holder, life, cluster) = tokio::select! {
+        let (mut holder, lease, cluster) = tokio::select! {
             _ = stop.next() => return Ok(()),
             session = self.open_session() => session?,
         };
         let result = tokio::select! {
             biased;
             _ = stop.next() => Ok(()),
-            error = holder.keep_alive(life) => Err(error.into()),
+            error = holder.keep_alive(lease) => Err(error.into()),
             Err(error) = self.hold(&holder, cluster.as_deref()) => Err(error),
         };
         holder.retries = 0;
@@ -100,7 +100,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Only a sync that can read Kubernetes contends. Also returns the ID of its cluster.
-    async fn open_session(&self) -> Result<(Holder<'a>, Life, Option<String>), SyncError> {
+    async fn open_session(&self) -> Result<(LockHolder<'a>, SessionLease, Option<String>), SyncError> {
         const OWN: &str = "metadata.namespace=default,metadata.name=kubernetes";
         let Catalog { client, settings: Settings { node, .. }, .. } = self.catalog;
         let services = self.cluster.select(SERVICES, OWN, decode).await;
@@ -111,11 +111,11 @@ impl<'a> Runner<'a> {
         // On its own node, the session survives the agent that it was created at. Writes are fenced, and need no delay.
         let session = json!({"Name": SESSION_NAME, "Node": node, "NodeChecks": [], "LockDelay": "1ms"});
         let slots = |session| Slots::with_value(&format!("{SYNC_PREFIX}{node}"), session);
-        let (holder, life) = Holder::start(client, slots, session, LOCK_RETRIES).await.map_err(LockError::from)?;
-        Ok((holder, life, cluster_id(&services).map(str::to_owned)))
+        let (holder, lease) = LockHolder::start(client, slots, session, LOCK_RETRIES).await.map_err(LockError::from)?;
+        Ok((holder, lease, cluster_id(&services).map(str::to_owned)))
     }
 
-    async fn hold(&self, holder: &Holder<'_>, cluster: Option<&str>) -> Result<Infallible, SyncError> {
+    async fn hold(&self, holder: &LockHolder<'_>, cluster: Option<&str>) -> Result<Infallible, SyncError> {
         let observe = |value: &[u8]| value.clone_into(&mut self.reported.borrow_mut());
         tracing::info!(node = self.catalog.settings.node, "waiting for the lock");
         let sequencer = holder.acquire(observe).await?;
@@ -185,7 +185,7 @@ impl Watches {
 /// The work of the lock's holder.
 struct Writer<'a> {
     runner: &'a Runner<'a>,
-    holder: &'a Holder<'a>,
+    holder: &'a LockHolder<'a>,
     catalog: Catalog<'a>,
     cluster: Option<&'a str>,
     mirror: Mirror,

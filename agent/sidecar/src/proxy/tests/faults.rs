@@ -10,7 +10,7 @@ const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\
 /// Through a proxy with two threads.
 async fn connect_with(options: UpstreamOptions, protocol: Protocol, instance: SocketAddr) -> TcpStream {
     let (listener, listen) = loopback();
-    let direct = Arc::new(Direct(vec![upstream_with(options, protocol, listen, &[instance])]));
+    let direct = Arc::new(DirectRouter(vec![upstream_with(options, protocol, listen, &[instance])]));
     tokio::spawn(serve_upstream(Arc::new(listener), direct, Workers::start(2.try_into().unwrap()).unwrap(), 1));
     TcpStream::connect(listen).await.unwrap()
 }
@@ -211,7 +211,7 @@ async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
         let upstream = upstream_with(options, protocol, listen, &[scripted(script).0, scripted(script).0]);
         tokio::spawn(serve_upstream(
             Arc::new(listener),
-            Arc::new(Direct(vec![Arc::clone(&upstream)])),
+            Arc::new(DirectRouter(vec![Arc::clone(&upstream)])),
             Arc::default(),
             0,
         ));

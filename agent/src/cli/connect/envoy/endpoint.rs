@@ -2,7 +2,7 @@
 
 use super::{Error, setting};
 use crate::cli::client::{Client, ClientError, Options};
-use crate::cli::verb::{Failure, World};
+use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
 use lictor_base::cause::cause;
 use lictor_runtime::tls::files_below;
@@ -24,17 +24,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 impl Xds {
     pub(super) fn find(
         matches: &ArgMatches,
-        world: &World,
+        environment: &Environment,
         client: &Client,
         options: &Options,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CommandError> {
         let mut own: Vec<PathBuf> =
-            setting(matches, world, "grpc-ca-file", "CONSUL_GRPC_CACERT").into_iter().map(Into::into).collect();
-        if let Some(path) = setting(matches, world, "grpc-ca-path", "CONSUL_GRPC_CAPATH") {
+            setting(matches, environment, "grpc-ca-file", "CONSUL_GRPC_CACERT").into_iter().map(Into::into).collect();
+        if let Some(path) = setting(matches, environment, "grpc-ca-path", "CONSUL_GRPC_CAPATH") {
             own.extend(files_below(Path::new(&path)).map_err(|source| Error::File { path, source })?);
         }
         let authorities = if own.is_empty() { options.ca_files() } else { &own };
-        let url = grpc_url(matches, world, client, !authorities.is_empty(), !own.is_empty())?;
+        let url = grpc_url(matches, environment, client, !authorities.is_empty(), !own.is_empty())?;
         let (address, is_encrypted) = match url.split_once("://") {
             Some(("unix", path)) => (json!({"pipe": {"path": path}}), !own.is_empty()),
             Some((scheme, address)) => (socket(resolve(address)?), scheme.eq_ignore_ascii_case("https")),
@@ -61,12 +61,12 @@ impl Xds {
 /// Asks the agent, unless `-grpc-addr` is given. The port with TLS is preferred if its certificate can be verified.
 pub(in crate::cli::connect) fn grpc_url(
     matches: &ArgMatches,
-    world: &World,
+    environment: &Environment,
     client: &Client,
     has_authority: bool,
     wants_tls: bool,
-) -> Result<String, Failure> {
-    if let Some(url) = setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR") {
+) -> Result<String, CommandError> {
+    if let Some(url) = setting(matches, environment, "grpc-addr", "CONSUL_GRPC_ADDR") {
         return Ok(url);
     }
     let host = client.ip().unwrap_or_else(|| [127, 0, 0, 1].into());
@@ -78,7 +78,7 @@ pub(in crate::cli::connect) fn grpc_url(
         // A service's token usually lacks `agent:read`. It must not leave the machine without TLS.
         Err(ClientError::Status { status: 403, .. }) if host.is_loopback() && !wants_tls => (Some(8502), None),
         Err(ClientError::Status { status: 403, .. }) => (None, Some(8503)),
-        Err(error) => return Err(Failure::doing("Error looking up the agent's gRPC port")(error)),
+        Err(error) => return Err(CommandError::context("Error looking up the agent's gRPC port")(error)),
     };
     let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
     match (plain, encrypted) {

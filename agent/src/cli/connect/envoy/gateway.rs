@@ -1,10 +1,10 @@
 //! Registers a gateway.
 
 use super::{Error, endpoint};
-use crate::cli::args::{word, words};
+use crate::cli::args::{flag_value, flag_values};
 use crate::cli::client::Client;
 use crate::cli::os::host;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use clap::ArgMatches;
 use lictor_catalog::model::ServiceKind;
 use reqwest::Method;
@@ -41,10 +41,10 @@ pub(super) fn register(
     client: &Client,
     kind: ServiceKind,
     id: Option<String>,
-) -> Result<String, Failure> {
-    let name = word(matches, "service").unwrap_or_else(|| kind.as_str().to_owned());
+) -> Result<String, CommandError> {
+    let name = flag_value(matches, "service").unwrap_or_else(|| kind.as_str().to_owned());
     let id = id.unwrap_or_else(|| name.clone());
-    let given = |flag| word(matches, flag).map(|text| address(&text)).transpose();
+    let given = |flag| flag_value(matches, flag).map(|text| address(&text)).transpose();
     let tagged = |(host, port): &(String, u16)| json!({"Address": host, "Port": port});
     let lan = given("address")?.unwrap_or_else(|| (String::new(), DEFAULT_PORT));
     let mut service =
@@ -59,7 +59,7 @@ pub(super) fn register(
         }
     }
     let mut bound = Vec::new();
-    for text in words(matches, "bind-address") {
+    for text in flag_values(matches, "bind-address") {
         let unnamed = || Error::Address { address: text.clone(), problem: "write NAME=HOST:PORT".to_owned() };
         let (name, text) = text.split_once('=').ok_or_else(unnamed)?;
         bound.push((name.to_owned(), address(text)?));
@@ -80,9 +80,11 @@ pub(super) fn register(
         "Name": format!("{} listening", kind.as_str()),
         "TCP": target,
         "Interval": "10s",
-        "DeregisterCriticalServiceAfter": word(matches, "deregister-after-critical").unwrap_or_else(|| "6h".to_owned()),
+        "DeregisterCriticalServiceAfter": flag_value(matches, "deregister-after-critical").unwrap_or_else(|| "6h".to_owned()),
     });
-    let doing = Failure::doing(format!("Error registering service {name:?}"));
-    client.expect(Method::PUT, "/v1/agent/service/register", &[], service.to_string().into_bytes()).map_err(doing)?;
+    let context = CommandError::context(format!("Error registering service {name:?}"));
+    client
+        .send_ok(Method::PUT, "/v1/agent/service/register", &[], service.to_string().into_bytes())
+        .map_err(context)?;
     Ok(id)
 }

@@ -5,10 +5,10 @@ mod endpoint;
 mod gateway;
 mod stats;
 
-use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client::{self, Client, Options};
 use crate::cli::os;
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use bootstrap::{Bootstrap, Settings};
 use clap::{Arg, ArgMatches, Command};
 use endpoint::Xds;
@@ -59,7 +59,7 @@ enum Error {
     Exec { binary: String, source: io::Error },
 }
 
-impl From<Error> for Failure {
+impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
         Self::Usage(error.to_string())
     }
@@ -97,13 +97,13 @@ pub(super) fn arguments(command: Command) -> Command {
     ]))
 }
 
-pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let options = world.client_options(matches)?;
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let options = environment.client_options(matches)?;
     let client = Client::new(options.clone())?;
-    let id = proxy_id(matches, world, &client)?;
-    let configuration = configuration(matches, world, &client, &options, &id)?;
+    let id = proxy_id(matches, environment, &client)?;
+    let configuration = configuration(matches, environment, &client, &options, &id)?;
     let mut output = Output::line(format!("{configuration:#}"));
-    if word(matches, "admin-access-log-path").is_some() {
+    if flag_value(matches, "admin-access-log-path").is_some() {
         output.stderr = "-admin-access-log-path is deprecated and will be removed in a future version of Consul. \
                          Configure access logging with proxy-defaults.accessLogs.\n"
             .to_owned();
@@ -111,30 +111,31 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     if is_on(matches, "bootstrap") {
         return Ok(output);
     }
-    let binary = word(matches, "envoy-binary").unwrap_or_else(|| "envoy".to_owned());
-    let Err(source) = exec(&binary, &words(matches, "arguments"), &output.stdout);
+    let binary = flag_value(matches, "envoy-binary").unwrap_or_else(|| "envoy".to_owned());
+    let Err(source) = exec(&binary, &flag_values(matches, "arguments"), &output.stdout);
     Err(Error::Exec { binary, source }.into())
 }
 
 /// A flag, or else its environment variable.
-pub(super) fn setting(matches: &ArgMatches, world: &World, flag: &str, variable: &str) -> Option<String> {
+pub(super) fn setting(matches: &ArgMatches, environment: &Environment, flag: &str, variable: &str) -> Option<String> {
     let names = [variable.replace("CONSUL_", "LICTOR_"), variable.to_owned()];
-    word(matches, flag).or_else(|| names.iter().find_map(|name| (world.env)(name).filter(|value| !value.is_empty())))
+    flag_value(matches, flag)
+        .or_else(|| names.iter().find_map(|name| (environment.env)(name).filter(|value| !value.is_empty())))
 }
 
 /// Finds the proxy, or registers it.
-fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<String, Failure> {
-    let kind = word(matches, "gateway").or_else(|| is_on(matches, "mesh-gateway").then(|| "mesh".to_owned()));
+fn proxy_id(matches: &ArgMatches, environment: &Environment, client: &Client) -> Result<String, CommandError> {
+    let kind = flag_value(matches, "gateway").or_else(|| is_on(matches, "mesh-gateway").then(|| "mesh".to_owned()));
     let kind = kind.map(|word| gateway::kind(&word)).transpose()?;
-    let id = setting(matches, world, "proxy-id", "CONNECT_PROXY_ID");
+    let id = setting(matches, environment, "proxy-id", "CONNECT_PROXY_ID");
     if is_on(matches, "register") {
         return gateway::register(matches, client, kind.ok_or(Error::RegisterWithoutGateway)?, id);
     }
-    match (id, setting(matches, world, "sidecar-for", "CONNECT_SIDECAR_FOR"), kind) {
+    match (id, setting(matches, environment, "sidecar-for", "CONNECT_SIDECAR_FOR"), kind) {
         (Some(id), ..) => Ok(id),
         (None, Some(service), _) => sidecar_of(client, service),
         (None, None, Some(kind)) => {
-            let name = word(matches, "service");
+            let name = flag_value(matches, "service");
             let is_named = |one: &Registration| name.as_ref().is_none_or(|name| *name == one.service);
             Ok(find(client, kind, is_named)?.ok_or(Error::NoGateway(kind.as_str()))?)
         }
@@ -143,7 +144,7 @@ fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<Stri
 }
 
 /// The ID of the proxy of the agent's service with this ID.
-pub(super) fn sidecar_of(client: &Client, service: String) -> Result<String, Failure> {
+pub(super) fn sidecar_of(client: &Client, service: String) -> Result<String, CommandError> {
     let is_sidecar = |one: &Registration| one.proxy.destination_service_id.eq_ignore_ascii_case(&service);
     Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
 }
@@ -153,9 +154,9 @@ fn find(
     client: &Client,
     kind: ServiceKind,
     is_wanted: impl Fn(&Registration) -> bool,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, CommandError> {
     let services: BTreeMap<String, Value> =
-        client.get("/v1/agent/services", &[]).map_err(Failure::doing("Error listing the agent's services"))?;
+        client.get("/v1/agent/services", &[]).map_err(CommandError::context("Error listing the agent's services"))?;
     let services = services.values().filter_map(|service| Some(weak::decode::<Registration>(service).ok()?.0));
     let mut ids: Vec<String> =
         services.filter(|one| one.kind == kind.as_str() && is_wanted(one)).map(|one| one.id).collect();
@@ -164,14 +165,14 @@ fn find(
 
 fn configuration(
     matches: &ArgMatches,
-    world: &World,
+    environment: &Environment,
     client: &Client,
     options: &Options,
     id: &str,
-) -> Result<Value, Failure> {
-    let admin = endpoint::resolve(&word(matches, "admin-bind").unwrap_or_else(|| "127.0.0.1:19000".to_owned()))?;
-    let doing = Failure::doing("failed fetch proxy config from local agent");
-    let service: Value = client.get(&format!("/v1/agent/service/{}", client::escape(id)), &[]).map_err(doing)?;
+) -> Result<Value, CommandError> {
+    let admin = endpoint::resolve(&flag_value(matches, "admin-bind").unwrap_or_else(|| "127.0.0.1:19000".to_owned()))?;
+    let context = CommandError::context("failed fetch proxy config from local agent");
+    let service: Value = client.get(&format!("/v1/agent/service/{}", client::escape(id)), &[]).map_err(context)?;
     let invalid = |error: weak::Error| Error::Setting { key: error.path.unwrap_or_default(), problem: error.cause };
     let (registration, _) = weak::decode::<Registration>(&service).map_err(invalid)?;
     if registration.kind.is_empty() {
@@ -181,33 +182,34 @@ fn configuration(
         true => Settings::default(),
         false => weak::decode(&registration.proxy.config.clone().into_iter().collect()).map_err(invalid)?.0,
     };
-    let ready = match (word(matches, "envoy-ready-bind-address"), word(matches, "envoy-ready-bind-port")) {
+    let ready = match (flag_value(matches, "envoy-ready-bind-address"), flag_value(matches, "envoy-ready-bind-port")) {
         (Some(host), Some(port)) => Some(endpoint::resolve(&format!("{host}:{port}"))?),
         // An ingress gateway has no listener on its own port, where its check connects.
         _ if registration.kind == ServiceKind::IngressGateway.as_str() => {
-            let given = word(matches, "address").map(|address| gateway::address(&address)).transpose()?;
+            let given = flag_value(matches, "address").map(|address| gateway::address(&address)).transpose()?;
             let (host, port) = given.unwrap_or_else(|| (registration.address.clone(), registration.port));
             let host = if host.is_empty() { "127.0.0.1" } else { &host };
             if port == 0 { None } else { Some(endpoint::resolve(&format!("{host}:{port}"))?) }
         }
         _ => None,
     };
-    let backend = word(matches, "prometheus-backend-port").map(|port| endpoint::resolve(&format!("127.0.0.1:{port}")));
+    let backend =
+        flag_value(matches, "prometheus-backend-port").map(|port| endpoint::resolve(&format!("127.0.0.1:{port}")));
     let bootstrap = Bootstrap {
-        xds: Xds::find(matches, world, client, options)?,
+        xds: Xds::find(matches, environment, client, options)?,
         id,
         service: registration.identity(),
         datacenter: service["Datacenter"].as_str().unwrap_or_default(),
         token: options.token(),
         admin,
-        admin_log: word(matches, "admin-access-log-path").unwrap_or_else(|| os::fs::NULL_DEVICE.to_owned()),
+        admin_log: flag_value(matches, "admin-access-log-path").unwrap_or_else(|| os::fs::NULL_DEVICE.to_owned()),
         ready,
-        scrape_path: word(matches, "prometheus-scrape-path").unwrap_or_else(|| "/metrics".to_owned()),
+        scrape_path: flag_value(matches, "prometheus-scrape-path").unwrap_or_else(|| "/metrics".to_owned()),
         prometheus_backend: backend.transpose()?,
         deprecated_tags: !is_on(matches, "omit-deprecated-tags"),
         settings,
     };
-    let configuration = bootstrap.render(world.env)?;
+    let configuration = bootstrap.render(environment.env)?;
     // With -bootstrap, Envoy may run later or elsewhere. Without it, no `Output` is printed: Envoy replaces the process.
     if !is_on(matches, "bootstrap")
         && let Some(warning) = bootstrap.xds.warning()

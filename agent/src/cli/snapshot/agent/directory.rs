@@ -2,7 +2,7 @@
 //! save began. Files with other names are never touched.
 
 use crate::cli::os;
-use crate::cli::snapshot::download::{UNVERIFIED, Unverified};
+use crate::cli::snapshot::download::{UNVERIFIED, UnverifiedFile};
 use lictor_base::cause::cause;
 use std::fs;
 use std::io::{self, Write as _};
@@ -47,7 +47,7 @@ impl<'a> Directory<'a> {
 
     /// Tests whether a file can be written.
     pub(super) fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
-        let written = Unverified::create(&self.next_path(now_ms)?)
+        let written = UnverifiedFile::create(&self.next_path(now_ms)?)
             .and_then(|(_removed, mut file)| file.write_all(&vec![0; PROBE_BYTES]).and_then(|()| file.sync_all()));
         written.map_err(failed("write to", self.0))
     }

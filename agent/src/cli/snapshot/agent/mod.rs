@@ -13,7 +13,7 @@ mod status;
 pub(crate) use settings::arguments;
 
 use crate::cli::client::{Client, Options};
-use crate::cli::verb::{Failure, Output, World};
+use crate::cli::verb::{CommandError, Environment, Output};
 use clap::ArgMatches;
 use directory::Directory;
 use lictor_runtime::os::clock;
@@ -22,34 +22,34 @@ use lictor_runtime::os::signals::{self, Signals};
 use lictor_runtime::telemetry::log;
 use registration::Registration;
 use saver::Saver;
-use settings::{Given, Settings};
+use settings::{RawSettings, Settings};
 use status::Status;
 use tokio::sync::watch;
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let refused = |error: settings::SettingsError| Failure::Usage(error.to_string());
-    let given = Given::read(matches).map_err(refused)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let refused = |error: settings::SettingsError| CommandError::Usage(error.to_string());
+    let given = RawSettings::read(matches).map_err(refused)?;
     let settings = Settings::new(&given).map_err(refused)?;
     // Not stale: that applies to the snapshot, and never to the lock.
-    let options = Options::resolve(&|flag| given.text(flag), false, &world.env)?;
-    let _log = log::start(&settings.log).map_err(Failure::Refused)?;
+    let options = Options::resolve(&|flag| given.text(flag), false, &environment.env)?;
+    let _log = log::start(&settings.log).map_err(CommandError::Refused)?;
     for warning in given.warnings.iter().chain(&options.warnings) {
         tracing::warn!("{warning}");
     }
-    signals::survive_harmless().map_err(Failure::no_signals)?;
+    signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = Client::new(options)?;
     client.block_on(serve(&client, &settings)).map(|()| Output::default())
 }
 
-async fn serve(client: &Client, settings: &Settings) -> Result<(), Failure> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(Failure::no_signals)?;
+async fn serve(client: &Client, settings: &Settings) -> Result<(), CommandError> {
+    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
     let directory = Directory::new(&settings.path);
     let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));
     let saver = Saver::new(client, settings, &directory, &status);
     if settings.interval.is_zero() {
         return tokio::select! {
-            saved = saver.save() => saved.map_err(|error| Failure::Refused(error.to_string())),
-            _ = stop.next() => Err(Failure::Refused("stopped by a signal before the snapshot was saved".to_owned())),
+            saved = saver.save() => saved.map_err(|error| CommandError::Refused(error.to_string())),
+            _ = stop.next() => Err(CommandError::Refused("stopped by a signal before the snapshot was saved".to_owned())),
         };
     }
     let registration = Registration::new(client, settings);

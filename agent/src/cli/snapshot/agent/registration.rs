@@ -44,7 +44,7 @@ impl<'a> Registration<'a> {
         loop {
             let (health, output) = status.borrow_and_update().health(clock::unix_ms());
             let reported = self.report(&mut is_registered, health, &output).await;
-            let error = reported.err().map(|error| error.with_rule());
+            let error = reported.err().map(|error| error.message_with_missing_rule());
             match &error {
                 _ if error == logged => {}
                 Some(error) => tracing::error!("cannot report the saver's health, retrying: {error}"),

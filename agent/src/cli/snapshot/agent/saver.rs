@@ -5,7 +5,7 @@ use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
 use super::status::{Status, grace};
 use crate::cli::client::Client;
-use crate::cli::lock::hold::{Holder, Life, LockError};
+use crate::cli::lock::hold::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
 use crate::cli::progress::Progress;
 use crate::cli::snapshot::download::{self, SaveError};
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// Backoff after a failure, and the longest sleep before the clock is read again.
-const PAUSE: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Failed requests in a row, a second apart, after which the lock counts as lost. Enough for an election.
 const LOCK_RETRIES: u32 = 10;
@@ -35,7 +35,7 @@ pub(super) enum AttemptError {
 
 fn describe(error: &SaveError) -> String {
     match error {
-        SaveError::Request(error) => format!("Error requesting snapshot: {}", error.with_rule()),
+        SaveError::Request(error) => format!("Error requesting snapshot: {}", error.message_with_missing_rule()),
         other => other.to_string(),
     }
 }
@@ -69,17 +69,17 @@ impl<'a> Saver<'a> {
 
     /// Returns after a signal, with the lock released.
     pub(super) async fn run(&self, stop: &mut Signals) {
-        let mut pause = Duration::ZERO;
+        let mut delay = Duration::ZERO;
         loop {
-            let (holder, life) = tokio::select! {
+            let (holder, lease) = tokio::select! {
                 biased;
                 _ = stop.next() => return,
-                session = self.open_session(pause) => session,
+                session = self.open_session(delay) => session,
             };
             let end = tokio::select! {
                 biased;
                 _ = stop.next() => End::Stopped,
-                error = holder.keep_alive(life) => End::Lock(error),
+                error = holder.keep_alive(lease) => End::Lock(error),
                 end = self.hold(&holder) => end,
             };
             match &end {
@@ -91,14 +91,14 @@ impl<'a> Saver<'a> {
             if matches!(end, End::Stopped) {
                 return;
             }
-            pause = PAUSE;
+            delay = RETRY_DELAY;
         }
     }
 
     /// Waits until the directory can be written, so that a saver that cannot work leaves the lock to the others.
-    async fn open_session(&self, mut pause: Duration) -> (Holder<'a>, Life) {
+    async fn open_session(&self, mut delay: Duration) -> (LockHolder<'a>, SessionLease) {
         loop {
-            sleep(std::mem::replace(&mut pause, PAUSE)).await;
+            sleep(std::mem::replace(&mut delay, RETRY_DELAY)).await;
             let error = self.directory.probe(unix_ms()).err().map(|error| error.to_string());
             let is_usable = error.is_none();
             self.set_error(|status| &mut status.directory_error, error);
@@ -106,8 +106,13 @@ impl<'a> Saver<'a> {
                 continue;
             }
             let slots = |session| Slots::with_value(&self.settings.lock_key, session);
-            match Holder::start(self.client, slots, serde_json::json!({"Name": "lictor snapshot agent"}), LOCK_RETRIES)
-                .await
+            match LockHolder::start(
+                self.client,
+                slots,
+                serde_json::json!({"Name": "lictor snapshot agent"}),
+                LOCK_RETRIES,
+            )
+            .await
             {
                 Ok(session) => return session,
                 Err(error) => self.note_lock_error(&error.into()),
@@ -115,7 +120,7 @@ impl<'a> Saver<'a> {
         }
     }
 
-    async fn hold(&self, holder: &Holder<'_>) -> End {
+    async fn hold(&self, holder: &LockHolder<'_>) -> End {
         tracing::info!(key = self.settings.lock_key, "waiting for the lock");
         if let Err(error) = holder.acquire(|value| self.observe(value)).await {
             return End::Lock(error);
@@ -135,13 +140,13 @@ impl<'a> Saver<'a> {
     }
 
     /// Returns after too many failures.
-    async fn save_on_schedule(&self, holder: &Holder<'_>) -> Result<(), LockError> {
+    async fn save_on_schedule(&self, holder: &LockHolder<'_>) -> Result<(), LockError> {
         let mut failures = 0;
         loop {
             self.record(holder).await?;
             let wait = self.status.borrow().due_in(unix_ms());
             if !wait.is_zero() {
-                sleep(wait.min(PAUSE)).await;
+                sleep(wait.min(RETRY_DELAY)).await;
                 continue;
             }
             let Err(error) = self.save().await else {
@@ -154,7 +159,7 @@ impl<'a> Saver<'a> {
             if failures == self.settings.max_failures {
                 return Ok(());
             }
-            sleep(self.settings.interval.min(PAUSE)).await;
+            sleep(self.settings.interval.min(RETRY_DELAY)).await;
         }
     }
 
@@ -189,7 +194,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Writes the schedule into the lock if that has another: after a save, a restore, or a change of the interval.
-    async fn record(&self, holder: &Holder<'_>) -> Result<(), LockError> {
+    async fn record(&self, holder: &LockHolder<'_>) -> Result<(), LockError> {
         let last_ms = self.status.borrow().last_ms(unix_ms());
         let allowed = self.settings.interval + grace(self.settings.interval);
         let schedule = last_ms.map(|last_ms| BackupSchedule {
@@ -203,12 +208,12 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    async fn release(&self, mut holder: Holder<'_>) {
+    async fn release(&self, mut holder: LockHolder<'_>) {
         // If it fails, the session ends by itself.
         holder.retries = 0;
         if self.status.send_if_modified(|status| std::mem::take(&mut status.is_active)) {
             // A signal may have come between a save and its record.
-            let _ = timeout(PAUSE, self.record(&holder)).await;
+            let _ = timeout(RETRY_DELAY, self.record(&holder)).await;
         }
         if let Err(error) = holder.release().await {
             tracing::warn!("cannot release the lock; it is free once its session has expired: {error}");
@@ -219,7 +224,7 @@ impl<'a> Saver<'a> {
         let cause = match error {
             // Usual after a restore or a restart of the agent, and a new session cures it.
             LockError::SessionEnded(_) | LockError::Taken(_) => return tracing::warn!("lost the lock: {error}"),
-            LockError::Asking(error) => error.with_rule(),
+            LockError::Request(error) => error.message_with_missing_rule(),
             other => other.to_string(),
         };
         let error = format!("cannot use the lock {}: {cause}", self.settings.lock_key);

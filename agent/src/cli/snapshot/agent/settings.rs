@@ -1,7 +1,7 @@
 //! The saver's flags, and the keys of Consul's `snapshot_agent` block that correspond to them.
 
 use super::config_file;
-use crate::cli::args::{text, texts, words};
+use crate::cli::args::{flag_values, text, texts};
 use crate::cli::client;
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
@@ -113,18 +113,18 @@ struct Value {
 
 /// The values from the command line and from files, by the name of their flag.
 #[derive(Default)]
-pub(super) struct Given {
+pub(super) struct RawSettings {
     values: BTreeMap<&'static str, Value>,
     pub(super) warnings: Vec<String>,
 }
 
-impl Given {
+impl RawSettings {
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, SettingsError> {
         if let Some(flag) = CLOUD_FLAGS.iter().find(|flag| matches.contains_id(flag)) {
             return Err(SettingsError::Cloud(format!("-{flag}")));
         }
         let mut given = Self::default();
-        let paths = [words(matches, "config-dir"), words(matches, "config-file")].concat();
+        let paths = [flag_values(matches, "config-dir"), flag_values(matches, "config-file")].concat();
         let blocks = config_file::blocks(&paths, &mut given.warnings)?;
         if blocks.is_empty() && !paths.is_empty() {
             return Err(SettingsError::NoBlock);
@@ -132,7 +132,7 @@ impl Given {
         let added: Vec<_> = blocks.into_iter().map(|block| given.add(block)).collect();
         for &(flag, _) in KEYS {
             let switch = || matches.try_get_one::<bool>(flag).ok().flatten().map(bool::to_string);
-            if let Some(text) = words(matches, flag).pop().or_else(switch).filter(|text| !text.is_empty()) {
+            if let Some(text) = flag_values(matches, flag).pop().or_else(switch).filter(|text| !text.is_empty()) {
                 given.values.insert(flag, Value { text, origin: format!("-{flag}") });
             }
         }
@@ -202,7 +202,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(given: &Given) -> Result<Self, SettingsError> {
+    pub(super) fn new(given: &RawSettings) -> Result<Self, SettingsError> {
         let level = given.get("log-level", "info", |name| {
             LogLevel::named(name).ok_or_else(|| format!("{name:?} is not trace, debug, info, warn or error"))
         })?;
@@ -265,7 +265,7 @@ mod tests {
         std::fs::write(&path, config).unwrap();
         let file = format!("--config-file={}", path.display());
         let matches = arguments(Command::new("agent")).get_matches_from([&["agent", &file], flags].concat());
-        let settings = Given::read(&matches).and_then(|given| Settings::new(&given));
+        let settings = RawSettings::read(&matches).and_then(|given| Settings::new(&given));
         std::fs::remove_file(path).unwrap();
         settings.map_err(|error| error.to_string())
     }
