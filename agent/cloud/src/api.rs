@@ -1,4 +1,4 @@
-//! What the providers' APIs have in common: requests, refusals and paging.
+//! What the providers' APIs have in common: requests, error responses and paging.
 
 use crate::Error;
 use crate::client::{Client, ClientError, Limits};
@@ -22,7 +22,7 @@ pub(crate) struct Api {
     pub(crate) name: &'static str,
     /// What the credentials must allow.
     pub(crate) permissions: &'static str,
-    /// Finds the error code in a refusal. The message beside it may quote the request's credentials.
+    /// Extracts the error code from an error response. The message beside it may quote the request's credentials.
     pub(crate) error_code: fn(&[u8]) -> Option<String>,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn url(base: &str, path: &[&str], query: &[(&str, Option<&str>)]) -> 
     Ok(url)
 }
 
-/// A part of a list.
+/// One page of a list.
 pub(crate) struct Page<T> {
     pub(crate) items: Vec<T>,
     /// The token of the next page; absent or empty on the last.

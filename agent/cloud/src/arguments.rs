@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The arguments of an entry. Some are credentials, so this is not `Debug`.
 pub(crate) struct Arguments(BTreeMap<String, String>);
 
-/// A malformed entry. It counts the argument instead of quoting it, as any word may be part of a secret.
+/// A malformed entry. It gives the argument's position instead of quoting it, as any word may be part of a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("argument {position} {problem}")]
 pub struct SyntaxError {

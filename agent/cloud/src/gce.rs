@@ -55,7 +55,7 @@ struct Interface {
     ip: Option<String>,
 }
 
-/// What members have. With both, an instance needs both.
+/// The tag and the label that select members. If both are set, an instance needs both.
 struct Selector<'a> {
     tag: Option<&'a str>,
     label: Option<(&'a str, &'a str)>,

@@ -46,7 +46,7 @@ pub enum AgentError {
     /// The same request may succeed later.
     #[error("{0}")]
     Unavailable(String),
-    /// The token is unknown or lacks a permission. An agent without servers may say so of a valid token.
+    /// The token is unknown or lacks a permission. An agent that reaches no server may report this for a valid token.
     #[error("{reason}; {}", remedy(.missing_rule.as_deref()))]
     Denied { reason: String, missing_rule: Option<String> },
     /// The request or the client's settings are wrong.

@@ -6,7 +6,14 @@ use std::collections::BTreeMap;
 
 /// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
 #[derive(Default)]
-pub struct Buckets(BTreeMap<String, (String, Vec<Instance>)>);
+pub struct Buckets(BTreeMap<String, Bucket>);
+
+#[derive(Default)]
+struct Bucket {
+    /// Identifies its content. The first two characters are the bucket's number.
+    tag: String,
+    instances: Vec<Instance>,
+}
 
 #[derive(serde::Deserialize)]
 #[serde(untagged)]
@@ -21,7 +28,7 @@ enum Row {
 impl Buckets {
     /// Adds the known tags to a health query.
     pub fn only_changes(&self, request: Request) -> Request {
-        request.query("lictor-buckets", self.0.values().map(|(tag, _)| tag.as_str()).collect::<String>())
+        request.query("lictor-buckets", self.0.values().map(|bucket| bucket.tag.as_str()).collect::<String>())
     }
 
     /// Returns the whole list after this response. Earlier releases send all instances, without buckets.
@@ -33,15 +40,15 @@ impl Buckets {
         for row in rows {
             match row {
                 Row::Instance(entry) => {
-                    self.0.entry(number.clone()).or_default().1.push(entry.into_instance(is_remote))
+                    self.0.entry(number.clone()).or_default().instances.push(entry.into_instance(is_remote))
                 }
                 Row::Start { bucket: tag } => {
                     number = tag.chars().take(2).collect();
-                    self.0.insert(number.clone(), (tag, Vec::new()));
+                    self.0.insert(number.clone(), Bucket { tag, instances: Vec::new() });
                 }
             }
         }
-        self.0.retain(|_, (_, instances)| !instances.is_empty());
-        Ok(self.0.values().flat_map(|(_, instances)| instances.iter().cloned()).collect())
+        self.0.retain(|_, bucket| !bucket.instances.is_empty());
+        Ok(self.0.values().flat_map(|bucket| bucket.instances.iter().cloned()).collect())
     }
 }

@@ -16,7 +16,7 @@ pub enum Data {
     Missing,
     /// The agent has refused every request so far (for intentions: lately), for this reason.
     Refused(Arc<str>),
-    /// Another datacenter has answered no request so far, for this reason.
+    /// Another datacenter has not responded to any request so far, for this reason.
     Unknown(Arc<str>),
     Registration(Arc<Registration>),
     Roots(Arc<Roots>),
@@ -94,7 +94,7 @@ pub(crate) struct Root {
 }
 
 impl Roots {
-    /// All of them.
+    /// All root certificates in PEM.
     pub fn pem(&self) -> String {
         self.certificates.iter().flat_map(|root| [root.pem.trim_end(), "\n"]).collect()
     }

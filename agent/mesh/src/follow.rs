@@ -34,9 +34,16 @@ fn snapshots<W: Stream<Item = Data>>(
     open: impl FnMut(&Resource) -> W,
     is_envoy: bool,
 ) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
-    let (watches, data) = Default::default();
-    let mut follower =
-        Follower { source, is_envoy, open, watches, data, snapshot: None, incomplete: None, is_stale: true };
+    let mut follower = Follower {
+        source,
+        is_envoy,
+        open,
+        watches: HashMap::new(),
+        data: HashMap::new(),
+        snapshot: None,
+        incomplete: None,
+        is_stale: true,
+    };
     stream::poll_fn(move |context| follower.poll(context).map(Some))
 }
 

@@ -24,12 +24,12 @@ pub enum Resource {
     Registration(String),
     Roots,
     Leaf(String),
-    /// Those with this destination.
+    /// The intentions with this destination.
     Intentions(String),
     Chain {
         service: String,
         overrides: ChainOverrides,
-        /// That of the targets that name none. The chain is still compiled in the agent's own.
+        /// The datacenter of the targets that name none. The chain is still compiled in the agent's own.
         datacenter: Remote,
     },
     /// With `connect`, the proxies of the service instead of the service itself.
@@ -201,7 +201,7 @@ fn exact<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     serde_json::from_slice(body).map_err(|error| format!("the response cannot be decoded: {error}"))
 }
 
-/// As [`exact`], with `null` for any field.
+/// As [`exact`], but accepts `null` for any field.
 fn document<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     decode(&exact(body)?)
 }

@@ -79,7 +79,7 @@ pub struct MeshGateway {
     pub services: Arc<BTreeMap<(String, String), LocalTarget>>,
     /// The gateways of each other datacenter.
     pub datacenters: Arc<BTreeMap<String, Instances>>,
-    /// Those of them that have not responded yet.
+    /// The datacenters that have not responded yet.
     pub unknown: BTreeSet<String>,
 }
 

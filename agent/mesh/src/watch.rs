@@ -1,4 +1,4 @@
-//! Follows one resource with blocking queries.
+//! Watches one resource with blocking queries.
 
 use crate::agent::{Agent, AgentError, Request, Response, knows_leader};
 use crate::buckets::Buckets;
@@ -51,7 +51,7 @@ struct Watch<A> {
     resource: Resource,
     rng: Rng,
     cursor: Cursor,
-    /// Before the next request.
+    /// The minimum delay before the next request.
     min_delay: Duration,
     /// What a registration blocks on, instead of an index.
     hash: Option<String>,
@@ -120,7 +120,7 @@ impl<A: Agent> Watch<A> {
         let is_absent = self.last == Some(Data::Missing) && !matches!(self.resource, Resource::Registration(_));
         let has_value =
             is_absent || !matches!(self.last, None | Some(Data::Missing | Data::Refused(_) | Data::Unknown(_)));
-        // A prepared query finds nothing while the datacenter of its instances is away.
+        // A prepared query finds nothing while the datacenter of its instances is unreachable.
         if let Some(missing) = response.header("x-lictor-missing-datacenters").filter(|_| response.status == 200)
             && !matches!(&self.last, Some(Data::Query { datacenter, .. }) if missing.split(',').all(|name| name != datacenter))
         {
@@ -147,7 +147,8 @@ impl<A: Agent> Watch<A> {
                 // Hashes have no order, so the cursor gets a constant.
                 (self.hash.is_some() && data != Data::Missing).then_some(1)
             }
-            // That server may have applied old permissions, whose change would wake no query.
+            // A stale server may have applied old permissions, and their change would not wake a blocking query. So the
+            // next read does not block.
             _ if self.reads_stale() => None,
             _ => response.index(),
         };

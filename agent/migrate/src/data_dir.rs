@@ -17,7 +17,7 @@ pub enum Folder {
     CheckStates,
 }
 
-/// Why a file is not taken over.
+/// Why a file cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum BadFile {
     /// Without the text of the error, which may quote a token.

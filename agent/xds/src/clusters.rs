@@ -25,7 +25,7 @@ const UNHEALTHY: i32 = 2;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What protects the instances of an upstream, and the proxy from them.
+/// The circuit breakers and the outlier detection of an upstream.
 #[derive(Default)]
 pub(crate) struct Protection {
     pub(crate) limits: UpstreamLimits,
@@ -103,7 +103,7 @@ impl Generator<'_> {
             self.add_eds_cluster(cluster, instances, only_passing);
             return self.resources.mark_provisional(&name);
         }
-        // Failover comes before retention.
+        // If a failover target has healthy instances, it is preferred to this target's retained ones.
         if can_fail_over && !instances.iter().any(|one| one.is_healthy(only_passing)) {
             let released: Vec<_> = instances.iter().map(|one| Instance { is_retained: false, ..one.clone() }).collect();
             return self.add_eds_cluster(cluster, &released, only_passing);

@@ -196,7 +196,7 @@ impl Generator<'_> {
         Ok(Filter::new("http.ext_authz", filter.pack()))
     }
 
-    /// Returns its name.
+    /// Adds the cluster of the authorization server, unless it is an upstream, and returns its name.
     fn authorization_cluster(
         &mut self,
         target: &Target,

@@ -50,7 +50,7 @@ pub(crate) struct Generator<'a> {
     /// The config entries of the resources that are being added.
     pub(crate) origin: String,
     pub(crate) resources: Resources,
-    /// Of all HTTP listeners, encoded.
+    /// The encoded tracing settings of all HTTP listeners.
     pub(crate) tracing: bytes::Bytes,
 }
 
@@ -127,7 +127,7 @@ impl<'a> Generator<'a> {
         self.settings.xds_fetch_timeout_ms.map(Duration::from_millis)
     }
 
-    /// That of a gateway's clusters, unless their resolver has one.
+    /// The connect timeout of a gateway's clusters, unless their resolver has one.
     pub(crate) fn connect_timeout(&self) -> Option<Duration> {
         given(self.settings.connect_timeout_ms).map(Duration::from_millis)
     }

@@ -70,8 +70,11 @@ impl Generator<'_> {
                     listener.inspect_tls();
                 }
                 listener.filter_chains.extend(shared.iter().map(|(_, chain)| chain.clone()));
-                // It closes other connections, and keeps the listener valid while Envoy rejects all separate chains.
-                listener.filter_chains.extend(shared.is_empty().then(FilterChain::default));
+                // An empty chain closes other connections, and keeps the listener valid while Envoy rejects all
+                // separate chains.
+                if shared.is_empty() {
+                    listener.filter_chains.push(FilterChain::default());
+                }
                 self.add_shared_listener(&listener, &separate, routes.clone());
             }
         }
@@ -97,7 +100,9 @@ impl Generator<'_> {
                 // Envoy would reject all hosts for a repeated domain.
                 host.domains.retain(|domain| domains.insert(domain.to_ascii_lowercase()));
                 let hosts = if offer.is_plain() { &mut plain } else { &mut optional };
-                hosts.extend((!host.domains.is_empty()).then_some(host));
+                if !host.domains.is_empty() {
+                    hosts.push(host);
+                }
             }
             self.add_routes(&routes, plain, &optional);
             let filter =

@@ -125,7 +125,7 @@ impl Generator<'_> {
         Filter::new("network.tcp_proxy", proxy.pack())
     }
 
-    /// It still needs routes.
+    /// A connection manager without routes.
     pub(crate) fn http_manager(&self, stat_prefix: &str, protocol: &str) -> HttpConnectionManager {
         let mut http_filters = Vec::new();
         if protocol == "grpc" {
@@ -146,7 +146,7 @@ impl Generator<'_> {
         }
     }
 
-    /// One that gets the routes of this name by RDS.
+    /// A connection manager that gets the routes of this name by RDS.
     pub(crate) fn routed_manager(&self, stat_prefix: &str, protocol: &str, routes: &str) -> HttpConnectionManager {
         let config_source = Some(ConfigSource::ads(self.fetch_timeout()));
         let rds = Some(Rds { config_source, route_config_name: routes.to_owned() });

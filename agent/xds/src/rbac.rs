@@ -49,7 +49,7 @@ pub(crate) fn regexes(intention: &Intention) -> impl Iterator<Item = &String> {
     all.filter(|regex| !regex.is_empty())
 }
 
-/// Envoy would reject all intentions of the service for it.
+/// The first regular expression that does not compile. Envoy would reject all intentions of the service because of it.
 pub(crate) fn invalid_regex(intention: &Intention) -> Option<&String> {
     regexes(intention).find(|regex| regex_lite::Regex::new(regex).is_err())
 }
@@ -64,7 +64,8 @@ fn source(roots: &Roots, service: &str) -> Principal {
     Principal { authenticated, ..Principal::default() }
 }
 
-/// Alternatives. The first permission that matches decides, so each excludes the denials before it.
+/// The requests that are allowed, as alternatives. The first permission that matches decides, so each excludes the
+/// denials before it.
 fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -> Vec<Permission> {
     let mut allowed = Vec::new();
     let mut not_denied = Vec::new();
@@ -85,8 +86,9 @@ fn requests(permission: &mesh::Permission) -> Permission {
     let path = path.or_else(|| given(http.path_regex.clone()).map(StringMatcher::regex));
     let path = path.or_else(|| given(StringMatcher { prefix: given(http.path_prefix.clone()), ..Default::default() }));
     let path = path.map(|path| Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Default::default() });
-    let widen = |header| {
-        (permission.action != "allow").then(|| in_any_line(header)).flatten().unwrap_or_else(|| header.clone())
+    let widen = |header: &HeaderMatch| {
+        let widened = if permission.action == "allow" { None } else { in_any_line(header) };
+        widened.unwrap_or_else(|| header.clone())
     };
     let headers = header_matchers(&Vec::from_iter(http.header.iter().map(widen)), &http.methods).into_iter();
     all(path
@@ -99,13 +101,19 @@ fn requests(permission: &mesh::Permission) -> Permission {
 fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
     let HeaderMatch { name, exact, prefix, suffix, regex, .. } = header;
     let literal = |text| format!("(?{}:{})", if header.ignore_case { "i" } else { "" }, regex_lite::escape(text));
-    let line = match () {
-        () if header.invert || name.starts_with(':') => return None,
-        () if !exact.is_empty() => literal(exact),
-        () if !prefix.is_empty() => literal(prefix) + r"\C*",
-        () if !suffix.is_empty() => r"\C*".to_owned() + &literal(suffix),
-        () if regex.ends_with(r"\$") => regex.trim_start_matches('^').to_owned(),
-        () => given(regex.trim_start_matches('^').trim_end_matches('$').to_owned())?,
+    if header.invert || name.starts_with(':') {
+        return None;
+    }
+    let line = if !exact.is_empty() {
+        literal(exact)
+    } else if !prefix.is_empty() {
+        literal(prefix) + r"\C*"
+    } else if !suffix.is_empty() {
+        r"\C*".to_owned() + &literal(suffix)
+    } else if regex.ends_with(r"\$") {
+        regex.trim_start_matches('^').to_owned()
+    } else {
+        given(regex.trim_start_matches('^').trim_end_matches('$').to_owned())?
     };
     Some(HeaderMatch { name: name.clone(), regex: format!(r"(?:\C*,)?(?:{line})(?:,\C*)?"), ..HeaderMatch::default() })
 }

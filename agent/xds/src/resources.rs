@@ -12,7 +12,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::iter::{once, successors};
 use std::ops::Range;
 
-/// Begins the version of a listener with intentions, by which it is known when its proxy reconnects.
+/// The prefix of the version of a listener that enforces intentions. It identifies such a listener when its proxy
+/// reconnects.
 const INTENTIONS_MARK: char = 'i';
 /// How many choices of one or two more services are left out in turn, before all are.
 const OMISSIONS_MAX: usize = 256;
@@ -72,7 +73,7 @@ pub(crate) enum Variant {
     Without(BTreeSet<String>),
 }
 
-/// A resource.
+/// An encoded resource, with the variants to try if Envoy rejects it.
 #[derive(Clone, Default)]
 pub(crate) struct Encoded {
     /// A hash of the message, which is the same after a restart.
@@ -86,9 +87,9 @@ pub(crate) struct Encoded {
     pub(crate) restricts: bool,
     /// Whether the proxy keeps a version from an earlier stream instead, as this one is made without knowing the instances.
     pub(crate) is_provisional: bool,
-    /// The bytes of each service that the others work without.
+    /// The byte range of each service in `message`. Any of them can be left out without affecting the others.
     parts: Vec<(String, Range<usize>)>,
-    /// With their effects.
+    /// Simpler messages to try in order, each with a description of its effect.
     pub(crate) fallbacks: Vec<(&'static str, Any)>,
 }
 
@@ -124,15 +125,18 @@ impl Encoded {
         self.version.insert(0, INTENTIONS_MARK);
     }
 
-    /// Each is sent if Envoy rejects the one before. `omitted` are the services that it has last accepted to do without.
+    /// The variant with this number. Each is sent if Envoy rejects the one before. `omitted` are the services that the
+    /// last accepted variant lacks.
     ///
     /// A rejected variant interrupts no service, while an accepted one applies. So those that omit less come first.
     pub(crate) fn variant(&self, number: usize, omitted: &BTreeSet<String>) -> Option<Variant> {
         let services: BTreeSet<_> = self.parts.iter().map(|(service, _)| service).collect();
         let (old, others): &(Vec<_>, Vec<_>) = &services.into_iter().partition(|service| omitted.contains(*service));
+        // First try to restore omitted services, in chunks of decreasing size.
         let sizes = successors(Some(old.len() / 2), |size| Some(size / 2)).take_while(|size| *size > 0);
         let restored = sizes.flat_map(|size| old.chunks(size));
         let fewer = restored.map(|chunk| old.iter().filter(|service| !chunk.contains(service)).copied().collect());
+        // Then omit further services: one, two, and finally all.
         let pairs = (0..others.len()).flat_map(|at| others[..at].iter().map(move |first| vec![*first, others[at]]));
         let few = others.iter().map(|service| vec![*service]).chain(pairs).take(OMISSIONS_MAX);
         let more = few.chain((others.len() > 2).then(|| others.clone())).map(|added| [&old[..], &added].concat());
@@ -159,7 +163,10 @@ impl Encoded {
             Variant::Without(services) => {
                 let mut value = self.message.value.to_vec();
                 let omitted = self.parts.iter().filter(|(service, _)| services.contains(service));
-                omitted.rev().for_each(|(_, bytes)| drop(value.drain(bytes.clone())));
+                // From the end, so that the earlier ranges stay valid.
+                for (_, bytes) in omitted.rev() {
+                    value.drain(bytes.clone());
+                }
                 Any { value: value.into(), ..self.message.clone() }
             }
         };
@@ -181,7 +188,7 @@ impl Encoded {
 #[derive(Clone, Default)]
 pub struct Resources {
     by_kind: [BTreeMap<String, Encoded>; Kind::ALL.len()],
-    /// Those of the warnings that deny traffic.
+    /// The subset of `warnings` that deny traffic.
     pub(crate) denials: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
 }
@@ -208,7 +215,9 @@ impl Resources {
 
     pub(crate) fn mark_provisional(&mut self, cluster: &str) {
         for kind in [Kind::Cluster, Kind::Endpoints] {
-            self.get_mut(kind, cluster).into_iter().for_each(|encoded| encoded.is_provisional = true);
+            if let Some(encoded) = self.get_mut(kind, cluster) {
+                encoded.is_provisional = true;
+            }
         }
     }
 

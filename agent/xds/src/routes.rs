@@ -14,7 +14,7 @@ use lictor_catalog::mesh::{
     SignedDuration,
 };
 
-/// Envoy's, for a request.
+/// Envoy's default request timeout.
 const DEFAULT_TIMEOUT_NS: u64 = 15_000_000_000;
 const APPEND: i32 = 0;
 const OVERWRITE: i32 = 2;

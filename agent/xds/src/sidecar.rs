@@ -133,7 +133,9 @@ impl<'a> Generator<'a> {
             self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))], &[]);
         }
         match listener {
-            Some(text) => _ = self.custom_listener(text, None)?,
+            Some(text) => {
+                self.custom_listener(text, None)?;
+            }
             None => self.upstream_listener(upstream, config, outbound),
         }
         Ok(())

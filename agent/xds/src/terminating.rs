@@ -52,7 +52,7 @@ impl Generator<'_> {
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, INBOUND);
             listener.inspect_tls();
-            // It closes all other connections, and keeps the listener valid while there is no service.
+            // An empty chain closes all other connections, and keeps the listener valid while there is no service.
             listener.filter_chains.push(FilterChain::default());
             self.add_shared_listener(&listener, &chains, Vec::new()).mark_intentions();
         }

@@ -11,7 +11,7 @@ use reqsign_aws_v4::{
 use reqsign_core::{Context, Error, ProvideCredential as _};
 use serde::Deserialize;
 
-/// Of a chain of roles, which may be a cycle.
+/// Maximum length of a chain of assumed roles, which may be a cycle.
 const ROLES_MAX: usize = 8;
 
 type Found = reqsign_core::Result<Option<Credential>>;
@@ -47,10 +47,14 @@ struct Sts<'a> {
 impl Sts<'_> {
     fn web_identity(&self) -> WebIdentity {
         let regional = WebIdentity::new().with_region(self.region.to_owned()).with_regional_sts_endpoint();
-        self.variant().into_iter().fold(regional, WebIdentity::with_sts_endpoint)
+        match self.variant() {
+            Some(endpoint) => regional.with_sts_endpoint(endpoint),
+            None => regional,
+        }
     }
 
-    /// reqsign finds all other endpoints, also in the profile.
+    /// The FIPS or dual-stack endpoint of STS, if one is requested. reqsign finds all other endpoints, also in the
+    /// profile.
     fn variant(&self) -> Option<String> {
         (is_true("AWS_USE_FIPS_ENDPOINT") || is_true("AWS_USE_DUALSTACK_ENDPOINT"))
             .then(|| super::endpoint("sts", self.region))

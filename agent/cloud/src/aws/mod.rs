@@ -16,7 +16,7 @@ use reqsign_core::{Context, SignRequest as _};
 use reqwest::Url;
 use serde_json::Value;
 
-/// The beginning of a region's name, its domain, and that for IPv4 and IPv6.
+/// The AWS partitions: the prefix of their regions' names, their domain, and their dual-stack domain.
 const PARTITIONS: [(&str, &str, &str); 6] = [
     ("cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"),
     ("eusc-", "amazonaws.eu", "api.amazonwebservices.eu"),
@@ -122,7 +122,7 @@ fn endpoint(service: &str, region: &str) -> String {
 fn default_endpoint(service: &str, region: &str, fips: bool, dual_stack: bool) -> String {
     let partition = PARTITIONS.into_iter().find(|(prefix, ..)| region.starts_with(prefix));
     let (_, domain, dual_domain) = partition.unwrap_or(("", "amazonaws.com", "api.aws"));
-    // There, the usual endpoints of EC2 and STS are those for FIPS.
+    // In GovCloud, the default endpoints of EC2 and STS already are FIPS endpoints.
     let is_implied = region.starts_with("us-gov-") && service != "ecs" && !dual_stack;
     let suffix = if fips && !is_implied { "-fips" } else { "" };
     format!("https://{service}{suffix}.{region}.{}", if dual_stack { dual_domain } else { domain })

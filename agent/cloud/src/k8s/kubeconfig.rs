@@ -115,10 +115,11 @@ impl File {
             let files = [&mut user.token_file, &mut user.client_certificate, &mut user.client_key];
             files.into_iter().for_each(resolve);
             // A bare command is looked up in PATH.
-            let commands = user.exec.iter_mut().map(|exec| &mut exec.command);
-            commands
-                .filter(|command| command.components().count() > 1)
-                .for_each(|command| *command = directory.join(&*command));
+            if let Some(exec) = &mut user.exec
+                && exec.command.components().count() > 1
+            {
+                exec.command = directory.join(&exec.command);
+            }
         }
     }
 }

@@ -32,7 +32,7 @@ const WATCH_DELAY: Duration = Duration::from_millis(500);
 /// The namespace of an object, empty if its kind has none, and its name.
 pub type Key = (String, String);
 
-/// What is learnt about a collection.
+/// An update of a watched collection.
 pub enum Event<T> {
     /// All objects.
     Listed(BTreeMap<Key, T>),
@@ -117,7 +117,7 @@ impl Cluster {
         let connection = self.connect(path).await?;
         let (objects, mut version) = connection.list(None, decode).await?;
         let mut response = connection.open_watch(&version).await?;
-        // Only now, so that a permission to list alone is a lasting failure.
+        // Reported only after the watch has opened, so that credentials that may list but not watch fail consistently.
         report(Event::Listed(objects));
         let watches = async {
             while let Some(events) = response {

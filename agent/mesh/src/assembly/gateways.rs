@@ -91,7 +91,8 @@ impl Assembly<'_> {
     }
 }
 
-/// Gateways count as critical while the target behind them is not served, so that the proxy fails over.
+/// The gateways as stand-ins for a target's instances. They count as critical while the target has no healthy instance,
+/// so that the proxy fails over.
 pub(super) fn in_place_of_target(gateways: &[Instance], target: &[Instance], only_passing: bool) -> Instances {
     let is_served = target.iter().any(|instance| instance.is_healthy(only_passing));
     let is_usable = target.iter().any(|instance| instance.is_usable(only_passing));

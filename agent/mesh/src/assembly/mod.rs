@@ -24,7 +24,7 @@ pub enum Source {
     Value(Arc<Registration>),
 }
 
-/// Why there is no snapshot. It comes once the cause is gone.
+/// Why no snapshot can be built. One is built as soon as the cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Incomplete {
     #[error("{0} does not exist")]
@@ -35,7 +35,7 @@ pub enum Incomplete {
     Kind { id: String, kind: String },
 }
 
-/// `None` while data is on its way.
+/// Why an attempt has produced no snapshot; `None` if a resource has not arrived yet.
 pub(crate) type Failure = Option<Incomplete>;
 
 /// The value of a resource, which must have this variant of [`Data`].
@@ -97,11 +97,13 @@ impl<'a> Assembly<'a> {
     fn noting<T>(&mut self, name: &str, unknown: &mut BTreeSet<String>, read: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.unknown_reads;
         let value = read(self);
-        unknown.extend((self.unknown_reads > before).then(|| name.to_owned()));
+        if self.unknown_reads > before {
+            unknown.insert(name.to_owned());
+        }
         value
     }
 
-    /// Turns a refusal into a warning, for what the rest of the proxy works without.
+    /// Turns a missing or refused resource into a warning. For resources that the rest of the proxy can work without.
     fn tolerate<T>(&mut self, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
             Err(Some(incomplete)) => {
@@ -125,7 +127,7 @@ impl<'a> Assembly<'a> {
         let roots = read!(self, Resource::Roots, Roots);
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
         let is_sidecar = registration.kind == ServiceKind::ConnectProxy.as_str();
-        // Gateways inherit those of `proxy-defaults`, which are meant for sidecars.
+        // Gateways inherit the extensions of `proxy-defaults`, which are meant for sidecars.
         let is_missing = |one: &&EnvoyExtension| {
             if is_sidecar { !is_envoy || one.name != EXT_AUTHZ } else { !one.is_for_sidecars() }
         };
@@ -158,7 +160,8 @@ impl<'a> Assembly<'a> {
     fn inbound(&mut self, service: &str, is_denied: bool, is_running: bool) -> Result<Inbound, Failure> {
         let leaf = read!(self, Resource::Leaf(service.to_owned()), Leaf);
         let intentions = read!(self, Resource::Intentions(service.to_owned()), Intentions);
-        // A running proxy would go on with its last intentions.
+        // A running proxy whose intentions cannot be read must get a snapshot that denies, or it would keep enforcing
+        // its last intentions.
         let leaf = leaf?;
         let intentions = if is_running { self.tolerate(intentions)?.unwrap_or_default() } else { intentions? };
         if intentions.requires_jwt {
@@ -338,7 +341,7 @@ impl<'a> Assembly<'a> {
         let overrides = ChainOverrides::default();
         let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
         let resolver = or_default(read!(self, Resource::ResolverEntry(service.clone()), ResolverEntry));
-        // A chain also has those of `proxy-defaults`, which were judged with the gateway's.
+        // A chain also has the extensions of `proxy-defaults`, which were already checked with the gateway's.
         let is_own = |extension: &&EnvoyExtension| !gateway.envoy_extensions.contains(extension);
         let is_denied =
             chain.as_ref().is_ok_and(|chain| self.is_denied_by(chain.envoy_extensions.iter().filter(is_own)))
@@ -354,7 +357,7 @@ impl<'a> Assembly<'a> {
     }
 }
 
-/// Those of `Expose.Paths`, then those of checks.
+/// The paths of `Expose.Paths`, then those of exposed checks.
 fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
     let checks = proxy.exposed_checks.clone().unwrap_or_default();
     let agent = checks.agent_address.parse::<IpAddr>().ok().filter(|address| !address.is_loopback());
@@ -367,7 +370,7 @@ fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
     proxy.expose.paths.iter().cloned().chain(checks.paths).map(exposed).collect()
 }
 
-/// Collects results without stopping at the first failure.
+/// Collects results without stopping at the first failure, so that every needed resource is recorded.
 fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, Failure>>) -> Result<C, Failure> {
     results.collect::<Vec<_>>().into_iter().collect()
 }

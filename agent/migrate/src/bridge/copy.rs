@@ -1,4 +1,4 @@
-//! Follows the rows of Consul that this cluster needs to serve requests: each list by a blocking query of its own.
+//! Copies the rows of Consul that this cluster needs to serve requests. Each list is watched by its own blocking query.
 
 use super::{BridgeError, Context, POLL_INTERVAL, RETRY_DELAY};
 use crate::snapshot::listed::{RowKind, convert};
@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Rows in one entry of the log. One has at most 512 KiB.
+/// Rows in one log entry. A row has at most 512 KiB.
 const BATCH: usize = 32;
-/// After a list that this release of Consul does not have, or has disabled.
+/// The retry interval for a list that this release of Consul does not have, or has disabled.
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -152,7 +152,7 @@ impl<H: Host> Follower<'_, H> {
             _ => {}
         }
         let (source, errors) = context.consul.compute(|| convert(kind, &mut rows));
-        // One of them stops the conversion of the others.
+        // One invalid intention stops the conversion of the others.
         if let Some((_, cause)) = errors.first().filter(|_| kind == RowKind::Intention) {
             return Ok(vec![format!("intentions are not copied: {cause}")]);
         }
@@ -164,7 +164,7 @@ impl<H: Host> Follower<'_, H> {
             format!("{:?} of {} is not copied: {cause}", name(row).unwrap_or_default(), self.list.path())
         };
         let mut problems = Vec::from_iter(unreadable.iter().zip(&errors).map(describe));
-        // Such a row keeps its last copy, which may deny something.
+        // An unreadable row keeps its last copy, since that may deny something.
         let is_unreadable =
             |key: &str| unreadable.iter().any(|row| row["ID"] == key || name(row).as_deref() == Some(key));
         let own = context.host.view().store.clone();
@@ -199,7 +199,8 @@ impl<H: Host> Follower<'_, H> {
                     Some(known) => known,
                     None => self.context.consul.get(&format!("{path}/{}", escape(&key.0)), 0).await?.0[field].clone(),
                 };
-            // A row may vanish before its turn, and the next attempt goes on from here.
+            // Cached at once: a later request may fail because its row was deleted, and the next attempt resumes from
+            // here.
             self.details.insert(key.clone(), row[field].clone());
             used.insert(key, row[field].clone());
         }
@@ -220,7 +221,8 @@ fn differences<K: Clone + Ord + ToString, V: PartialEq>(
     all
 }
 
-/// Sessions have no copies, and Consul removes the queries of one that ends.
+/// The prepared queries without their sessions. Sessions are not copied, and Consul itself removes the queries of one
+/// that ends.
 fn queries(store: &Store) -> BTreeMap<Uuid, PreparedQuery> {
     let bare = |query: &PreparedQuery| PreparedQuery {
         session: None,

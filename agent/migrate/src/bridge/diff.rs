@@ -35,7 +35,8 @@ impl Rows {
         Self { node: node.clone(), services, checks: checks.map(rename).collect() }
     }
 
-    /// A cluster removes a node that has `serfHealth` and is not in its gossip.
+    /// A node's rows as a mirror in the other cluster. `serfHealth` is renamed, since a cluster removes a node that has
+    /// this check and is not in its gossip.
     pub(super) fn mirror(store: &Store, node: &Node, is_alive: bool) -> Self {
         let mut rows = Self::renamed(store, node, SERF_HEALTH, MIRROR);
         rows.node.meta.insert(MIRROR.to_owned(), "true".to_owned());
@@ -54,7 +55,7 @@ impl Rows {
         rows
     }
 
-    /// A mirror as a node of its own cluster.
+    /// A mirror's rows, converted to an ordinary node of the cluster that holds it.
     pub(super) fn adopted(store: &Store, node: &Node) -> Self {
         let mut rows = Self::renamed(store, node, MIRROR, SERF_HEALTH);
         rows.node.meta.remove(MIRROR);
@@ -85,7 +86,7 @@ impl Rows {
                 let service = Service { proxy: service.proxy.clone(), ..essence(service) };
                 writes.push(register(node, Some(service), checks()));
             }
-            // By themselves, in case Consul refuses the new version of the service.
+            // The checks are also written separately, in case Consul refuses the new version of the service.
             if stored.is_some() && differs(&id) {
                 writes.push(register(node, None, checks()));
             }
@@ -122,7 +123,7 @@ fn is_same_check(wanted: &Check, stored: &Check, cluster: Cluster) -> bool {
         && (cluster == Cluster::Consul || wanted.definition == stored.definition)
 }
 
-/// Without what differs between the clusters for one registration.
+/// The service without the fields that differ between the clusters for the same registration.
 fn essence(service: &Service) -> Service {
     let proxy = serde_json::from_str(&service.proxy).ok().and_then(|proxy| without_zeros(&proxy));
     let proxy = proxy.map(|proxy| proxy.to_string()).unwrap_or_default();

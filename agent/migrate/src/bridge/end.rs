@@ -35,12 +35,16 @@ async fn later_use<H: Host>(context: &Context<'_, H>, index: Index) -> Result<Ve
     for (name, target) in [("keys", "kv/?keys&separator=/"), ("sessions", "session/list")] {
         let reply = consul.send(&consul.call(Method::Get, target, &Value::Null), TIMEOUT).await?;
         let last = reply.index().ok_or_else(|| ConsulError::Malformed(target.to_owned()))?;
-        written.extend((last > index.0).then(|| name.to_owned()));
+        if last > index.0 {
+            written.push(name.to_owned());
+        }
     }
-    // By their rows, since tokens expire by themselves.
+    // Judged by their rows and not by the list's index, which also rises when tokens expire.
     for list in List::all(context.host) {
         let mut rows = list.read(context, 0).await?.into_iter().flat_map(|(_, rows, _)| rows);
-        written.extend(rows.any(|row| row["ModifyIndex"].as_u64() > Some(index.0)).then(|| list.path()));
+        if rows.any(|row| row["ModifyIndex"].as_u64() > Some(index.0)) {
+            written.push(list.path());
+        }
     }
     let agents: BTreeSet<_> =
         members.values().filter(|one| one.is_alive && !one.is_server).map(|one| one.name.as_str()).collect();
@@ -90,7 +94,8 @@ fn removal(node: &Node) -> Vec<Command> {
     vec![Command::Deregister(Deregister::Node(node.name.clone()))]
 }
 
-/// An agent that has just arrived takes its node over by itself.
+/// Applies `writes` to each mirror, except those of live members: an agent that has just moved takes its node over by
+/// itself.
 async fn for_mirrors<H: Host>(
     context: &Context<'_, H>,
     cluster: Cluster,

@@ -1,4 +1,4 @@
-//! Moves the home of keys, sessions, ACLs, config entries and queries from Consul to this cluster.
+//! Transfers the ownership of keys, sessions, ACLs, config entries and queries from Consul to this cluster.
 
 use super::mirror::{Mirror, read_catalog};
 use super::plan::Side;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// How long the requests that are under way get to complete.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
-/// Requests wait meanwhile.
+/// Clients' requests are held for up to this long.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many of the keys that were last released are tested for a lock-delay, and how many in one transaction.
 const FORMER_LOCKS_MAX: usize = 8192;
@@ -30,13 +30,14 @@ const NAMES_MAX: usize = 10;
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
 const RENEWALS_MAX: usize = 32;
 
-/// The agents that would go on using Consul.
+/// Why the move cannot finish: client agents that would go on using Consul.
 pub(super) fn blocker(machines: &Machines) -> Option<String> {
     let agents: BTreeSet<_> = machines.consul.iter().chain(&machines.both).map(String::as_str).collect();
     (!agents.is_empty()).then(|| format!("client agents are alive in Consul: {}", names(&agents)))
 }
 
-/// The programs that may. Where a machine runs both servers, a session does not show which of them its holder uses.
+/// A warning about programs that may go on using Consul. Where a machine runs both servers, a session does not show
+/// which of them its holder uses.
 pub(super) async fn warning<H: Host>(context: &Context<'_, H>, consul: &Side) -> Result<Option<String>, ConsulError> {
     let (sessions, _) = context.consul.list("session/list", 0).await?;
     let nodes = sessions.iter().filter_map(|session| session["Node"].as_str());
@@ -58,7 +59,7 @@ pub(super) async fn hold<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
 
 /// After a failure, the bridge runs again.
 pub(super) async fn import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
-    // Their holders' renewals wait.
+    // Clients' own renewals are held during the import, so the bridge renews their sessions.
     let renewals = async {
         loop {
             let _reported_by_the_import = renew_sessions(context, Index(u64::MAX)).await;
@@ -100,7 +101,8 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     context.step(BridgeCommand::Finish { id, count, delayed }).await
 }
 
-/// Consul names these keys before it refuses a transaction that locks them for an unknown session.
+/// The keys that are in a lock delay in Consul. It has no API for them, but names them in its errors for a transaction
+/// that locks them with an unknown session.
 async fn delayed_keys<H: Host>(
     Context { host, consul, .. }: &Context<'_, H>,
     store: &Store,

@@ -32,7 +32,7 @@ pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) 
     let (store, errors) = context.consul.compute(|| convert(RowKind::Node, &mut rows));
     let name = |position: usize| folded(rows[position]["Node"].as_str().unwrap_or_default()).into();
     let unreadable = errors.into_iter().map(|(position, cause)| (name(position), cause)).collect();
-    // It has its own servers at least.
+    // Consul's catalog always has its own servers, so an empty list is invalid.
     if rows.is_empty() {
         Err(ConsulError::Malformed(DUMP.to_owned()))
     } else {
@@ -42,7 +42,7 @@ pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) 
 
 pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BTreeMap<Arc<str>, Member>, ConsulError> {
     let member = |row: &Value| {
-        // 3 has left, and 4 has failed.
+        // Serf's status 3 means left, and 4 failed.
         let name = row["Name"].as_str()?;
         let is_alive = row["Status"].as_u64()? < 3;
         Some(Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" })
@@ -87,8 +87,8 @@ pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
 #[derive(Default)]
 pub(super) struct Mirror {
     planner: Planner,
-    /// Digests of the writes that Consul has accepted, with the version of the rows before. It drops fields that it lacks,
-    /// so the same write would follow forever.
+    /// Digests of the writes that Consul has accepted, each with the prior version of its rows. Consul drops fields
+    /// that it does not know, so without this the same write would be repeated forever.
     accepted: BTreeSet<u64>,
 }
 
@@ -194,16 +194,17 @@ async fn act<H: Host>(
     match (cluster, action) {
         (Cluster::Consul, Action::Prune(node)) => error = consul.prune(&node).await.err().map(Into::into),
         (Cluster::Lictor, Action::Prune(node)) => {
-            drop(host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await)
+            let _ = host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await;
         }
         (_, Action::EndSessions(node)) => error = end_sessions(context, &node).await.err().map(Into::into),
         (_, Action::Write(writes)) => {
             for write in writes {
-                // Its successor may be what was refused.
+                // The check that replaces this one may be the write that was refused.
                 if error.is_some() && matches!(write, Command::Deregister(Deregister::Check(..))) {
                     continue;
                 }
-                let result = match (cluster == Cluster::Consul).then(|| request(&write)).flatten() {
+                let consul_request = if cluster == Cluster::Consul { request(&write) } else { None };
+                let result = match consul_request {
                     Some((path, body)) => {
                         consul.put(path, &body).await.map(|()| accepted.push(write)).map_err(Into::into)
                     }

@@ -32,7 +32,7 @@ const LOG: &str = "lictor_agent::runtime";
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Of one part of the bridge.
+/// Maximum number of problems that one task of the bridge reports.
 const PROBLEMS_MAX: usize = 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ enum BridgeError {
     Snapshot(#[from] crate::snapshot::Error),
 }
 
-/// One phase at one leader.
+/// The state of the bridge during one phase on one leader.
 struct Context<'a, H> {
     host: &'a H,
     bridge: Arc<Bridge>,
@@ -59,7 +59,8 @@ struct Context<'a, H> {
 }
 
 pub async fn run<H: Host>(host: &H, state: &State) {
-    let (Some(state), conditions) = (state.bridge(), state.conditions()) else { return };
+    let conditions = state.conditions();
+    let Some(state) = state.bridge() else { return };
     let duty = || {
         let view = host.view();
         let term = view.leading.then(|| (view.epoch, view.store.last_restore()));
@@ -105,7 +106,7 @@ impl<H: Host> Context<'_, H> {
         }
     }
 
-    /// Replaces the problems of one part.
+    /// Replaces the problems of one task.
     fn report(&self, part: &str, result: Result<Vec<String>, BridgeError>) {
         let mut problems = result.unwrap_or_else(|error| vec![error.to_string()]);
         problems.truncate(PROBLEMS_MAX);
@@ -127,7 +128,7 @@ impl<H: Host> Context<'_, H> {
         }
     }
 
-    /// It has no effect in a later phase.
+    /// Writes a command of the bridge, which has no effect if the phase has changed meanwhile.
     async fn step(&self, command: BridgeCommand) -> Result<(), BridgeError> {
         self.write(Command::Bridge(Some(self.bridge.index()), command)).await
     }

@@ -1,4 +1,4 @@
-//! Decides which side owns each node, and what the other side must be told.
+//! Decides which side owns each node, and what must be written to the other side.
 
 use super::diff::{Rows, register};
 use lictor_api::http::bridge::Machines;
@@ -55,7 +55,8 @@ impl Side {
         self.members.get(name).is_some_and(|member| member.is_server)
     }
 
-    /// Only for Consul: its leader may know an agent that the asked server does not. In lictor, restored rows pass too.
+    /// Whether the node's agent is alive. Only valid for Consul, whose leader may know an agent that the queried server
+    /// does not. In lictor, the checks of restored nodes pass too.
     pub(super) fn has_live_agent(&self, name: &str) -> bool {
         self.has_live_member(name)
             || self.store.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
@@ -64,9 +65,10 @@ impl Side {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// While gossip lists a former agent, its cluster would remove the mirror or make it critical.
+    /// Removes a former agent from gossip. While it is listed there, its cluster would remove the mirror or make it
+    /// critical.
     Prune(String),
-    /// Those in Consul of a lictor agent that has left. Its mirror passes for a while longer.
+    /// Destroys the Consul sessions of a lictor agent that has left, since its mirror stays passing for a while.
     EndSessions(String),
     /// In order.
     Write(Vec<Command>),
@@ -83,16 +85,20 @@ pub(super) struct Plan {
 /// What a node waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
+    /// One of the clusters to register it.
     Owner,
+    /// The gossip of the cluster that has its rows to learn of its agent.
     Gossip,
+    /// One of its two live agents to stop.
     OneSide,
+    /// Nothing: the entry only records that the sessions of its departed lictor agent were ended.
     Leave,
 }
 
 #[derive(Default)]
 pub(super) struct Planner {
     now: Instant,
-    /// Since when, in this pass and in the last.
+    /// When each wait began, for this pass and for the last.
     waits: BTreeMap<(Arc<str>, Wait), Instant>,
     former_waits: BTreeMap<(Arc<str>, Wait), Instant>,
 }
@@ -123,9 +129,11 @@ impl Planner {
             // Unlike a restored node, one of a lictor agent is in its gossip, or has been mirrored.
             let is_known =
                 lictor.members.contains_key(&name) || consul.store.node(&name).is_some_and(|node| node.is_mirror());
-            let owners = match in_consul || in_lictor {
-                true => (in_consul, in_lictor),
-                false => (consul.original(&name).is_some(), lictor.original(&name).is_some() && is_known),
+            // Whether Consul owns the node, and whether lictor does.
+            let owners = if in_consul || in_lictor {
+                (in_consul, in_lictor)
+            } else {
+                (consul.original(&name).is_some(), lictor.original(&name).is_some() && is_known)
             };
             if let Some(member) = lictor.members.get(&name).filter(|_| owners == (false, false))
                 && self.waited(&name, Wait::Leave).is_zero()
@@ -213,7 +221,8 @@ impl Planner {
         Some(Action::Write(vec![write]))
     }
 
-    /// A source that has lost its data looks like one whose services have all ended.
+    /// Holds back the removal of most mirrored instances until it is confirmed. A source that has lost its data looks
+    /// like one whose services have all ended.
     fn withhold_mass_loss(&self, plan: &mut Plan, cluster: Cluster, target: &Store) {
         let usable = |node: &str| {
             let is_critical = target.check(node, MIRROR).is_some_and(|check| check.status == Status::Critical);
@@ -238,7 +247,7 @@ impl Planner {
         if losses.len() >= MASS_LOSS_NODES && 2 * count > others() {
             plan.actions.retain_mut(|action| {
                 if let (true, Action::Write(writes)) = (lost(action) > 0, &mut action.2) {
-                    // The health of what remains still crosses.
+                    // The health of the remaining instances is still mirrored.
                     writes.retain(|write| !matches!(write, Command::Deregister(Deregister::Service(..))));
                 }
                 lost(action) == 0

@@ -122,7 +122,7 @@ const TYPES: &[(u8, &str, Handling)] = &[
 pub struct State {
     pub(super) import: Import,
     pub(super) report: Report,
-    /// They wait for their auth methods, which may come later.
+    /// Held until the end, since their auth methods may come later.
     pub(super) binding_rules: Vec<BindingRule>,
     pub(super) authorities: Authorities,
     pub(super) intentions: LegacyIntentions,
@@ -180,7 +180,9 @@ impl State {
             state.record(&mut input, name, handling, offset)?;
             let bytes = RECORD_MAX - input.limit();
             let count = state.census.entry(number).or_insert(Count { name, records: 0, bytes: 0 });
-            (count.records, count.bytes, offset) = (count.records + 1, count.bytes + bytes, offset + bytes);
+            count.records += 1;
+            count.bytes += bytes;
+            offset += bytes;
         }
     }
 
@@ -228,7 +230,9 @@ impl State {
                 record::typed::<IgnoredAny>(input).map_err(undecoded)?;
                 self.report.add(reason, "");
             }
-            Handling::Ignore => drop(record::typed::<IgnoredAny>(input).map_err(undecoded)?),
+            Handling::Ignore => {
+                record::typed::<IgnoredAny>(input).map_err(undecoded)?;
+            }
         }
         Ok(())
     }

@@ -67,7 +67,7 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// Those that DNS would list for a token with these permissions.
+    /// The endpoints that DNS would list for a token with these permissions.
     pub fn of(target: &Target, instances: &[Instance], settings: &Settings, may: &dyn Authorizer) -> Self {
         let visible =
             instances.iter().filter(|one| may.service_read(&one.service.name) && may.node_read(&one.node.name));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
-/// For each type.
+/// Maximum number of subscribed names for each resource type.
 pub(super) const NAMES_MAX: usize = 1024;
 /// In bytes: a domain name and a port.
 pub(super) const NAME_MAX: usize = 260;
@@ -23,7 +23,7 @@ const REASON_MAX: usize = 400;
 struct Subscription {
     /// Only for endpoints, while they are known and not sent. Listeners and clusters follow from their names.
     content: Option<Any>,
-    /// Of the known endpoints, which are not kept for each stream.
+    /// A hash of the known endpoints, so that they need not be stored for each stream.
     digest: Option<u64>,
     /// Whether it is a listener that grpc-java has from an earlier stream. It may be closed, so it waits for the endpoints.
     is_resumed: bool,
@@ -111,12 +111,12 @@ impl Session {
         self.token.as_ref()
     }
 
-    /// Those whose endpoints are requested.
+    /// The names whose endpoints are requested.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.endpoints.keys().map(String::as_str)
     }
 
-    /// With `None` they are unknown: nothing is sent, and the client keeps what it has.
+    /// Sets the endpoints of a name. With `None` they are unknown: nothing is sent, and the client keeps what it has.
     pub fn update(&mut self, name: &str, endpoints: Option<Endpoints>) {
         let Some(old) = self.endpoints.get_mut(name) else { return };
         let closes_listener =
@@ -170,10 +170,13 @@ impl Session {
 
 /// All resources, if any is due: a client deletes the listeners and clusters that a response omits.
 fn whole(subscriptions: &mut Subscriptions, nonce: u64, resource: impl Fn(&str) -> Any) -> Option<Vec<Any>> {
-    subscriptions.values().any(|one| one.sent.is_none()).then(|| {
-        subscriptions
-            .values_mut()
-            .for_each(|one| (one.sent, one.rejection, one.is_resumed) = (Some(nonce), None, false));
-        subscriptions.keys().map(|name| resource(name)).collect()
-    })
+    if subscriptions.values().all(|one| one.sent.is_some()) {
+        return None;
+    }
+    for subscription in subscriptions.values_mut() {
+        subscription.sent = Some(nonce);
+        subscription.rejection = None;
+        subscription.is_resumed = false;
+    }
+    Some(subscriptions.keys().map(|name| resource(name)).collect())
 }

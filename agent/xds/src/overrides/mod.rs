@@ -41,7 +41,10 @@ pub(crate) fn tracing(text: &str) -> Result<Bytes, OverrideError> {
 
 /// The messages in a field, without creating an absent one.
 fn children<'a>(message: &'a mut DynamicMessage, field: &str) -> Vec<&'a mut DynamicMessage> {
-    match message.has_field_by_name(field).then(|| message.get_field_by_name_mut(field)).flatten() {
+    if !message.has_field_by_name(field) {
+        return Vec::new();
+    }
+    match message.get_field_by_name_mut(field) {
         Some(Value::List(items)) => items.iter_mut().filter_map(Value::as_message_mut).collect(),
         one => one.and_then(Value::as_message_mut).into_iter().collect(),
     }
@@ -111,7 +114,7 @@ impl Generator<'_> {
     fn guard_chain(&mut self, chain: &mut DynamicMessage, inbound: Option<&Inbound>) -> Result<(), OverrideError> {
         let protocol = &self.settings.protocol;
         let manager = http_manager(chain).filter(|_| inbound.is_none() || is_http(protocol));
-        // It stands for the author's filters, before which the others are inserted.
+        // A placeholder for the author's filters, before which the others are inserted.
         let mut filters = vec![Filter::default()];
         match inbound {
             Some(inbound) => self.guard_inbound(&mut filters, "public_listener", manager.is_some(), inbound),
@@ -122,7 +125,9 @@ impl Generator<'_> {
             // Protobuf merges what is concatenated: lists are joined, and the last other value applies.
             let first = HttpConnectionManager { http_filters: filters, ..HttpConnectionManager::default() };
             let mut last = HttpConnectionManager::default();
-            inbound.into_iter().for_each(|_| self.normalize_requests(&mut last));
+            if inbound.is_some() {
+                self.normalize_requests(&mut last);
+            }
             *manager = [&first.encode_to_vec()[..], manager, &last.encode_to_vec()].concat().into();
         } else if let Some(own) = chain.get_field_by_name_mut("filters").and_then(Value::as_list_mut) {
             for filter in filters.iter().rev() {
@@ -149,9 +154,8 @@ impl Generator<'_> {
         let Some((outbound, leaf)) = upstream else { return self.add_override(Kind::Cluster, &cluster).map(drop) };
         let ((id, target), instances) =
             outbound.chain.targets.iter().zip(outbound.instances.values()).next().ok_or(OverrideError::Chain)?;
-        ["transport_socket", "transport_socket_matches"]
-            .into_iter()
-            .for_each(|field| cluster.clear_field_by_name(field));
+        cluster.clear_field_by_name("transport_socket");
+        cluster.clear_field_by_name("transport_socket_matches");
         cluster.transcode_from(&Cluster {
             transport_socket: Some(self.outbound_tls(leaf, target)),
             ..Cluster::default()

@@ -61,7 +61,7 @@ impl Session {
         self.subscriptions.iter_mut().for_each(Subscription::tick);
     }
 
-    /// Those that last.
+    /// The rejections that are not resolved yet.
     pub fn rejections(&self) -> impl Iterator<Item = &Rejection> {
         self.subscriptions.iter().flat_map(Subscription::rejections)
     }
@@ -107,7 +107,7 @@ impl Session {
         [Kind::Cluster, Kind::Endpoints, Kind::Filter].into_iter().find_map(|kind| self.send(kind, Scope::All))
     }
 
-    /// Whether the proxy has answered everything about these resources and their children.
+    /// Whether the proxy has acknowledged or rejected all responses for these resources and their children.
     fn is_settled(&self, kind: Kind) -> bool {
         let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
         let parents = &self.subscriptions[kind as usize];

@@ -1,4 +1,4 @@
-//! What a proxy wants, has and rejects of one type.
+//! The resources of one type that a proxy has subscribed to, has been sent, and has rejected.
 //!
 //! A rejection does not say which resource of a response is wrong, and the others may or may not apply. So each is sent
 //! again alone. One that is rejected alone is followed by its fallbacks, and is tried again with backoff.
@@ -27,7 +27,7 @@ pub(super) enum Scope {
     All,
 }
 
-/// A response that the proxy has not answered yet.
+/// A response that the proxy has not acknowledged or rejected yet.
 struct InFlight {
     nonce: String,
     /// The name of each resource, with the version that was sent, or `None` for a removal.
@@ -37,14 +37,14 @@ struct InFlight {
 /// A resource that was in a rejected response, and has not been accepted whole since.
 #[derive(Default)]
 struct Suspect {
-    /// That of its full variant.
+    /// The version of the complete resource.
     version: String,
     /// The number of the variant to send.
     variant: usize,
     /// The services that the last accepted variant lacks.
     omitted: BTreeSet<String>,
     ticks: u32,
-    /// With the last variant that has been tried.
+    /// The last rejection, with the number of the last variant that has been tried.
     rejection: Option<(Rejection, usize)>,
 }
 
@@ -106,7 +106,9 @@ impl Subscription {
         self.inherited.remove(name);
         if self.wants(name) {
             self.versions.insert(name.to_owned(), UNKNOWN);
-            self.suspects.get_mut(name).into_iter().for_each(|suspect| suspect.variant = 0);
+            if let Some(suspect) = self.suspects.get_mut(name) {
+                suspect.variant = 0;
+            }
         }
     }
 
@@ -131,11 +133,14 @@ impl Subscription {
         if self.names.len().max(request.initial_resource_versions.len()) > NAMES_MAX {
             return Err(BadRequest::TooManyNames(NAMES_MAX));
         }
-        self.inherited.extend(
-            request.initial_resource_versions.keys().filter(|name| is_first && name.len() <= NAME_MAX).cloned(),
-        );
-        let initial = request.initial_resource_versions.into_iter().filter(|_| is_first_of_parents);
-        self.versions.extend(initial.filter(|(name, version)| name.len().max(version.len()) <= NAME_MAX));
+        if is_first {
+            self.inherited
+                .extend(request.initial_resource_versions.keys().filter(|name| name.len() <= NAME_MAX).cloned());
+        }
+        if is_first_of_parents {
+            let initial = request.initial_resource_versions.into_iter();
+            self.versions.extend(initial.filter(|(name, version)| name.len().max(version.len()) <= NAME_MAX));
+        }
         Ok(())
     }
 
@@ -173,8 +178,10 @@ impl Subscription {
         let [(name, Some(version))] = &changes[..] else { return None };
         let suspect = self.suspects.get_mut(name)?;
         let encoded = current.get(name)?;
-        (*version == encoded.version_of(&suspect.next(encoded)?))
-            .then(|| suspect.reject(name, encoded, &error.message))?
+        if *version != encoded.version_of(&suspect.next(encoded)?) {
+            return None;
+        }
+        suspect.reject(name, encoded, &error.message)
     }
 
     pub(super) fn update(&mut self, current: &Current) {
@@ -190,7 +197,10 @@ impl Subscription {
 
     pub(super) fn tick(&mut self) {
         // A search through the variants is not interrupted.
-        for suspect in self.suspects.values_mut().filter(|_| self.in_flight.is_none()) {
+        if self.in_flight.is_some() {
+            return;
+        }
+        for suspect in self.suspects.values_mut() {
             suspect.ticks = suspect.ticks.wrapping_add(1);
             if suspect.ticks.is_power_of_two() || suspect.ticks.is_multiple_of(RETRY_TICKS_MAX) {
                 suspect.variant = 0;
