@@ -38,10 +38,10 @@ impl Api {
         if http_status.is_success() {
             return Ok(response.into_body());
         }
-        Err(self.refusal(http_status, response.body()))
+        Err(self.status_error(http_status, response.body()))
     }
 
-    pub(crate) fn refusal(self, http_status: StatusCode, body: &[u8]) -> Error {
+    pub(crate) fn status_error(self, http_status: StatusCode, body: &[u8]) -> Error {
         let api = self.name;
         let is_code = |code: &String| code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphabetic() || c == '.');
         let code = (self.error_code)(body).filter(is_code);

@@ -117,9 +117,11 @@ impl Client {
         let attempts = async {
             loop {
                 let response = self.send(request.clone(), limits).await?;
-                let asked = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-                let delay = backoff.delay(&mut rng).max(Duration::from_secs(asked.unwrap_or(0)));
-                let is_throttled = || response.status() == 429 || asked.is_some() || is_throttling(response.body());
+                let retry_after =
+                    response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+                let delay = backoff.delay(&mut rng).max(Duration::from_secs(retry_after.unwrap_or(0)));
+                let is_throttled =
+                    || response.status() == 429 || retry_after.is_some() || is_throttling(response.body());
                 if response.status().is_success() || !is_throttled() || delay > delays_left {
                     return Ok(response);
                 }

@@ -34,7 +34,7 @@ fn snapshots<W: Stream<Item = Data>>(
     open: impl FnMut(&Resource) -> W,
     is_envoy: bool,
 ) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
-    let mut follower = Follower {
+    let mut watcher = SnapshotWatcher {
         source,
         is_envoy,
         open,
@@ -44,10 +44,10 @@ fn snapshots<W: Stream<Item = Data>>(
         incomplete: None,
         is_stale: true,
     };
-    stream::poll_fn(move |context| follower.poll(context).map(Some))
+    stream::poll_fn(move |context| watcher.poll(context).map(Some))
 }
 
-struct Follower<F, W> {
+struct SnapshotWatcher<F, W> {
     source: Source,
     is_envoy: bool,
     open: F,
@@ -60,7 +60,7 @@ struct Follower<F, W> {
     is_stale: bool,
 }
 
-impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> Follower<F, W> {
+impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Snapshot, Incomplete>> {
         loop {
             for (resource, watch) in &mut self.watches {

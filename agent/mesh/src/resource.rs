@@ -121,18 +121,18 @@ impl Resource {
         Ok(match self {
             Self::Registration(_) => {
                 let is_node_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
-                Data::Registration(Arc::new(Registration { is_node_ipv6, ..document(body)? }))
+                Data::Registration(Arc::new(Registration { is_node_ipv6, ..decode_lenient(body)? }))
             }
             Self::Roots => {
-                let roots: Roots = document(body)?;
+                let roots: Roots = decode_lenient(body)?;
                 if roots.certificates.is_empty() {
                     return Err("the cluster has no CA yet".to_owned());
                 }
                 Data::Roots(Arc::new(roots))
             }
-            Self::Leaf(_) => Data::Leaf(Arc::new(exact::<Leaf>(body)?)),
+            Self::Leaf(_) => Data::Leaf(Arc::new(decode_strict::<Leaf>(body)?)),
             Self::Intentions(service) => {
-                let mut matches: BTreeMap<String, Option<Vec<serde_json::Value>>> = exact(body)?;
+                let mut matches: BTreeMap<String, Option<Vec<serde_json::Value>>> = decode_strict(body)?;
                 let list = matches
                     .remove(&qualified_name(service))
                     .ok_or_else(|| format!("{service:?} is missing in the response"))?;
@@ -148,13 +148,13 @@ impl Resource {
                     #[serde(rename = "Chain")]
                     chain: Chain,
                 }
-                Data::Chain(Arc::new(document::<Envelope>(body)?.chain))
+                Data::Chain(Arc::new(decode_lenient::<Envelope>(body)?.chain))
             }
             Self::Instances { .. } => Data::Instances(instances(
                 buckets.apply(response, self.remote().is_some()).map_err(|error| error.to_string())?,
             )),
             Self::Rows(..) => {
-                Data::Rows(exact::<Vec<_>>(body)?.into_iter().filter_map(HealthEntry::into_row).collect())
+                Data::Rows(decode_strict::<Vec<_>>(body)?.into_iter().filter_map(HealthEntry::into_row).collect())
             }
             Self::Query(..) => {
                 #[derive(Deserialize)]
@@ -165,25 +165,25 @@ impl Resource {
                     failovers: u32,
                     nodes: Option<Vec<HealthEntry>>,
                 }
-                let Execution { service, datacenter, failovers, nodes } = exact(body)?;
+                let Execution { service, datacenter, failovers, nodes } = decode_strict(body)?;
                 let is_remote = failovers > 0 || self.remote().is_some();
                 let instances =
                     instances(nodes.into_iter().flatten().map(|entry| entry.into_instance(is_remote)).collect());
                 Data::Query { service, datacenter, instances }
             }
             Self::Services | Self::MeshGateways(_) => {
-                Data::Names(Arc::new(exact::<BTreeMap<String, IgnoredAny>>(body)?.into_keys().collect()))
+                Data::Names(Arc::new(decode_strict::<BTreeMap<String, IgnoredAny>>(body)?.into_keys().collect()))
             }
-            Self::Datacenters => Data::Names(Arc::new(exact(body)?)),
-            Self::ResolverEntries => Data::ResolverEntries(document::<Vec<_>>(body)?.into()),
-            Self::MeshEntry => Data::MeshEntry(Arc::new(document(body)?)),
-            Self::IngressEntry(_) => match exact(body)? {
+            Self::Datacenters => Data::Names(Arc::new(decode_strict(body)?)),
+            Self::ResolverEntries => Data::ResolverEntries(decode_lenient::<Vec<_>>(body)?.into()),
+            Self::MeshEntry => Data::MeshEntry(Arc::new(decode_lenient(body)?)),
+            Self::IngressEntry(_) => match decode_strict(body)? {
                 ConfigEntry::IngressGateway(entry) => Data::IngressEntry(entry.into()),
                 other => return Err(format!("the response is a {}", other.kind())),
             },
-            Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(document(body)?)),
+            Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(decode_lenient(body)?)),
             Self::GatewayServices(_) => {
-                let services: Option<Vec<serde_json::Value>> = exact(body)?;
+                let services: Option<Vec<serde_json::Value>> = decode_strict(body)?;
                 Data::GatewayServices(decode::<Vec<_>>(&services.unwrap_or_default().into())?.into())
             }
         })
@@ -197,13 +197,13 @@ fn instances(mut instances: Vec<Instance>) -> Instances {
     instances.into()
 }
 
-fn exact<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+fn decode_strict<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     serde_json::from_slice(body).map_err(|error| format!("the response cannot be decoded: {error}"))
 }
 
-/// As [`exact`], but accepts `null` for any field.
-fn document<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    decode(&exact(body)?)
+/// As [`decode_strict`], but accepts `null` for any field.
+fn decode_lenient<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    decode(&decode_strict(body)?)
 }
 
 fn decode<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T, String> {

@@ -101,12 +101,12 @@ impl<A: Agent> Watch<A> {
     }
 
     /// Whether the proxy's configuration waits for another datacenter.
-    fn is_awaited(&self) -> bool {
+    fn is_waiting_for_wan(&self) -> bool {
         self.last.is_none() && self.resource.depends_on_wan()
     }
 
     async fn send(&mut self, request: Request) -> Result<Response, AgentError> {
-        if !self.is_awaited() {
+        if !self.is_waiting_for_wan() {
             return self.agent.send(request).await;
         }
         match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_TIMEOUT))).await {
@@ -176,7 +176,7 @@ impl<A: Agent> Watch<A> {
     }
 
     fn fail(&mut self, error: String) -> Option<Data> {
-        let refusal = self.is_awaited().then(|| Data::Unknown(error.as_str().into()));
+        let refusal = self.is_waiting_for_wan().then(|| Data::Unknown(error.as_str().into()));
         if self.error.as_ref() != Some(&error) {
             tracing::warn!("reading {} fails and is retried: {error}", self.resource);
             self.error = Some(error);

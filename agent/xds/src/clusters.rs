@@ -1,6 +1,6 @@
 //! Clusters and their endpoints.
 
-use crate::generator::{Generator, given, is_http2};
+use crate::generator::{Generator, is_http2, non_default};
 use crate::proto::Named;
 use crate::proto::cluster::{
     AggregateCluster, CircuitBreakers, Cluster, ClusterLoadAssignment, CommonLbConfig, CustomClusterType,
@@ -8,7 +8,7 @@ use crate::proto::cluster::{
     RingHashLbConfig, Thresholds, UpstreamHttpOptions,
 };
 use crate::proto::core::{Address, ConfigSource, Percent};
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use lictor_catalog::mesh::{Chain, ChainNode, ChainResolver, LoadBalancer, PassiveHealthCheck, UpstreamLimits};
 use lictor_mesh::{Instance, Leaf, Outbound};
 use std::net::IpAddr;
@@ -90,14 +90,14 @@ impl Generator<'_> {
         let mut cluster = Cluster::new(name.clone(), target.connect_timeout.get());
         cluster.transport_socket = Some(self.outbound_tls(leaf, target));
         cluster.balance(node.load_balancer.as_ref());
-        cluster.protect(protection);
+        cluster.set_protection(protection);
         if can_leave_datacenter
             && protection.passive_check == PassiveHealthCheck::default()
             && protection.failures == FailureCounts::default()
         {
             cluster.eject_all_unreachable();
         }
-        cluster.speak(&outbound.chain.protocol);
+        cluster.set_protocol(&outbound.chain.protocol);
         let only_passing = target.subset.only_passing;
         if outbound.unknown.contains(ids[0]) {
             self.add_eds_cluster(cluster, instances, only_passing);
@@ -120,7 +120,7 @@ impl Generator<'_> {
 
     pub(crate) fn add_cluster(&mut self, cluster: &Cluster) {
         let endpoints = cluster.eds_cluster_config.iter().map(|_| cluster.name.clone()).collect();
-        let mut encoded = Encoded::new(cluster);
+        let mut encoded = EncodedResource::new(cluster);
         encoded.children = endpoints;
         self.add(Kind::Cluster, &cluster.name, encoded);
     }
@@ -153,7 +153,7 @@ impl Generator<'_> {
             self.warn(format!("the instance at {host:?} gets no traffic: register it with an IP address"));
         }
         let endpoints = addressed.into_iter().map(|instance| endpoint(instance, only_passing)).collect();
-        self.add(Kind::Endpoints, name, Encoded::new(&assignment(name, endpoints)));
+        self.add(Kind::Endpoints, name, EncodedResource::new(&assignment(name, endpoints)));
     }
 }
 
@@ -189,23 +189,24 @@ impl Cluster {
         };
         let least_request = balancer.least_request_config.as_ref();
         self.least_request_lb_config =
-            least_request.map(|config| LeastRequestLbConfig { choice_count: given(config.choice_count) });
+            least_request.map(|config| LeastRequestLbConfig { choice_count: non_default(config.choice_count) });
         self.ring_hash_lb_config = balancer.ring_hash_config.as_ref().map(|config| RingHashLbConfig {
-            minimum_ring_size: given(config.minimum_ring_size),
-            maximum_ring_size: given(config.maximum_ring_size),
+            minimum_ring_size: non_default(config.minimum_ring_size),
+            maximum_ring_size: non_default(config.maximum_ring_size),
         });
     }
 
-    pub(crate) fn protect(&mut self, Protection { limits, passive_check: check, failures }: &Protection) {
+    pub(crate) fn set_protection(&mut self, Protection { limits, passive_check: check, failures }: &Protection) {
         let limit = |limit: Option<i64>| limit.map(|limit| u32::try_from(limit.max(0)).unwrap_or(u32::MAX));
         let thresholds = Thresholds {
             max_connections: limit(limits.max_connections),
             max_pending_requests: limit(limits.max_pending_requests),
             max_requests: limit(limits.max_concurrent_requests),
         };
-        self.circuit_breakers = given(thresholds).map(|thresholds| CircuitBreakers { thresholds: vec![thresholds] });
+        self.circuit_breakers =
+            non_default(thresholds).map(|thresholds| CircuitBreakers { thresholds: vec![thresholds] });
         self.outlier_detection = Some(OutlierDetection {
-            consecutive_5xx: failures.consecutive_5xx.or_else(|| given(check.max_failures)),
+            consecutive_5xx: failures.consecutive_5xx.or_else(|| non_default(check.max_failures)),
             consecutive_gateway_failure: failures.consecutive_gateway_failure,
             interval: check.interval.get().map(Into::into),
             base_ejection_time: check.base_ejection_time.and_then(|time| time.get()).map(Into::into),
@@ -231,7 +232,7 @@ impl Cluster {
     }
 
     /// Uses HTTP/2 towards the instances if the protocol needs it.
-    pub(crate) fn speak(&mut self, protocol: &str) {
+    pub(crate) fn set_protocol(&mut self, protocol: &str) {
         if is_http2(protocol) {
             let versions = HttpVersions { http2_protocol_options: Some(()), http_protocol_options: None };
             self.set_http(&UpstreamHttpOptions { explicit_http_config: Some(versions), ..Default::default() });

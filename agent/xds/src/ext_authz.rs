@@ -1,7 +1,7 @@
 //! The extension `builtin/ext-authz`, with Consul's arguments. If its server fails, traffic is denied.
 
 use crate::clusters::{STATIC, STRICT_DNS, is_ip};
-use crate::generator::{Generator, given};
+use crate::generator::{Generator, non_default};
 use crate::proto::cluster::{Cluster, Endpoint, LbEndpoint};
 use crate::proto::core::{Address, EnvoyGrpc, GrpcService, HeaderValue, RegexMatcher, StringMatcher};
 use crate::proto::ext_authz::{
@@ -20,7 +20,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidExtension {
+pub(crate) enum ExtensionError {
     #[error(transparent)]
     Field(#[from] weak::Error),
     #[error("ProxyType must be connect-proxy, and ListenerType inbound or outbound")]
@@ -119,7 +119,7 @@ impl Generator<'_> {
         filters: &mut Vec<Filter>,
         listener_type: &str,
         is_http: bool,
-    ) -> Result<(), InvalidExtension> {
+    ) -> Result<(), ExtensionError> {
         let is_sidecar = matches!(self.snapshot.role, Role::Sidecar(_));
         let extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
         for (number, extension) in extensions.filter(|one| is_sidecar && one.name == EXT_AUTHZ).enumerate() {
@@ -127,7 +127,7 @@ impl Generator<'_> {
             match (&*arguments.proxy_type, or(&arguments.listener_type, "inbound")) {
                 ("" | "connect-proxy", own) if own == listener_type => {}
                 ("" | "connect-proxy", "inbound" | "outbound") => continue,
-                _ => return Err(InvalidExtension::Listener),
+                _ => return Err(ExtensionError::Listener),
             }
             let InsertOptions { location, filter_name } = &arguments.insert_options;
             let position = match filters.iter().position(|filter| filter.name.starts_with(filter_name)) {
@@ -141,16 +141,11 @@ impl Generator<'_> {
         Ok(())
     }
 
-    fn authorization_filter(
-        &mut self,
-        config: Config,
-        number: usize,
-        is_http: bool,
-    ) -> Result<Filter, InvalidExtension> {
+    fn authorization_filter(&mut self, config: Config, number: usize, is_http: bool) -> Result<Filter, ExtensionError> {
         let (server, is_grpc) = match (config.grpc_service, config.http_service) {
             (Some(server), None) => (server, true),
             (None, Some(server)) if is_http => (server, false),
-            _ => return Err(InvalidExtension::Server),
+            _ => return Err(ExtensionError::Server),
         };
         let cluster = self.authorization_cluster(&server.target, number, is_grpc)?;
         let timeout = server.target.timeout.get().or_else(|| config.timeout.get()).unwrap_or(TIMEOUT);
@@ -171,8 +166,8 @@ impl Generator<'_> {
         let http_service = (!is_grpc).then(|| HttpService {
             server_uri: Some(HttpUri { uri: cluster.clone(), cluster, timeout: Some(timeout.into()) }),
             path_prefix: server.path_prefix,
-            authorization_request: given(AuthorizationRequest { headers_to_add: request.headers_to_add }),
-            authorization_response: given(AuthorizationResponse {
+            authorization_request: non_default(AuthorizationRequest { headers_to_add: request.headers_to_add }),
+            authorization_response: non_default(AuthorizationResponse {
                 allowed_upstream_headers: patterns(response.allowed_upstream_headers),
                 allowed_upstream_headers_to_append: patterns(response.allowed_upstream_headers_to_append),
                 allowed_client_headers: patterns(response.allowed_client_headers),
@@ -187,7 +182,7 @@ impl Generator<'_> {
             include_peer_certificate,
             transport_api_version: API_V3,
             allowed_headers: patterns(request.allowed_headers).filter(|_| !is_grpc),
-            with_request_body: given(config.with_request_body),
+            with_request_body: non_default(config.with_request_body),
             clear_route_cache: config.clear_route_cache,
             status_on_error: config.status_on_error.map(|code| HttpStatus { code }),
             metadata_context_namespaces: config.metadata_context_namespaces,
@@ -202,31 +197,31 @@ impl Generator<'_> {
         target: &Target,
         number: usize,
         is_grpc: bool,
-    ) -> Result<String, InvalidExtension> {
+    ) -> Result<String, ExtensionError> {
         let Target { service: Named { name }, uri, timeout } = target;
         if name.is_empty() == uri.is_empty() {
-            return Err(InvalidExtension::Target);
+            return Err(ExtensionError::Target);
         }
         if let (Role::Sidecar(sidecar), "") = (&self.snapshot.role, &**uri) {
             let upstream = sidecar.upstreams.iter().find(|(upstream, ..)| upstream.destination_name == *name);
             return upstream
                 .and_then(|(.., outbound)| only_cluster(&outbound.chain))
-                .ok_or_else(|| InvalidExtension::Upstream(name.clone()));
+                .ok_or_else(|| ExtensionError::Upstream(name.clone()));
         }
         let address = uri.split_once("://").map_or(&**uri, |(_, address)| address).rsplit_once(':');
         let address = address.map(|(host, port)| (or(host.trim_matches(['[', ']']), "localhost"), port.parse()));
         // The connection has no TLS.
         let Some((host @ ("localhost" | "127.0.0.1" | "::1"), Ok(port))) = address else {
-            return Err(InvalidExtension::Target);
+            return Err(ExtensionError::Target);
         };
-        let suffix = given(number).map(|number| format!("_{number}")).unwrap_or_default();
+        let suffix = non_default(number).map(|number| format!("_{number}")).unwrap_or_default();
         let mut cluster = Cluster::new(format!("local_ext_authz{suffix}"), timeout.get());
         let endpoint = Some(Endpoint { address: Some(Address::socket(host, port)) });
         cluster.assign(
             if is_ip(host) { STATIC } else { STRICT_DNS },
             vec![LbEndpoint { endpoint, ..LbEndpoint::default() }],
         );
-        cluster.speak(if is_grpc { "grpc" } else { "http" });
+        cluster.set_protocol(if is_grpc { "grpc" } else { "http" });
         self.add_cluster(&cluster);
         Ok(cluster.name)
     }
@@ -234,12 +229,12 @@ impl Generator<'_> {
 
 fn patterns(list: Vec<Pattern>) -> Option<Patterns> {
     let convert = |pattern: Pattern| StringMatcher {
-        exact: given(pattern.exact),
-        prefix: given(pattern.prefix),
-        suffix: given(pattern.suffix),
-        contains: given(pattern.contains),
-        safe_regex: given(RegexMatcher { regex: pattern.safe_regex }),
+        exact: non_default(pattern.exact),
+        prefix: non_default(pattern.prefix),
+        suffix: non_default(pattern.suffix),
+        contains: non_default(pattern.contains),
+        safe_regex: non_default(RegexMatcher { regex: pattern.safe_regex }),
         ignore_case: pattern.ignore_case,
     };
-    given(Patterns { patterns: list.into_iter().map(convert).collect() })
+    non_default(Patterns { patterns: list.into_iter().map(convert).collect() })
 }

@@ -3,7 +3,7 @@
 use crate::overrides;
 use crate::proto::core::Percent;
 use crate::proto::listener::Tracing;
-use crate::resources::{Encoded, Kind, Resources};
+use crate::resources::{EncodedResource, Kind, Resources};
 use lictor_catalog::mesh::or;
 use lictor_mesh::{Role, Snapshot, TaggedAddress};
 use lictor_notation::weak;
@@ -98,7 +98,7 @@ impl Resources {
         let tracing = Tracing { random_sampling: Some(Percent::default()) }.encode_to_vec().into();
         let mut generator =
             Generator { snapshot, settings: &settings, origin: OWN_SETTINGS.to_owned(), resources, tracing };
-        match given(&*settings.envoy_listener_tracing_json).map(overrides::tracing) {
+        match non_default(&*settings.envoy_listener_tracing_json).map(overrides::tracing) {
             Some(Ok(tracing)) => generator.tracing = tracing,
             Some(Err(error)) => generator.warn(format!("envoy_listener_tracing_json is ignored: {error}")),
             None => {}
@@ -118,7 +118,7 @@ impl<'a> Generator<'a> {
         self.resources.warnings.insert(warning.into());
     }
 
-    pub(crate) fn add(&mut self, kind: Kind, name: &str, mut encoded: Encoded) -> &mut Encoded {
+    pub(crate) fn add(&mut self, kind: Kind, name: &str, mut encoded: EncodedResource) -> &mut EncodedResource {
         encoded.origin.clone_from(&self.origin);
         self.resources.add(kind, name, encoded)
     }
@@ -129,7 +129,7 @@ impl<'a> Generator<'a> {
 
     /// The connect timeout of a gateway's clusters, unless their resolver has one.
     pub(crate) fn connect_timeout(&self) -> Option<Duration> {
-        given(self.settings.connect_timeout_ms).map(Duration::from_millis)
+        non_default(self.settings.connect_timeout_ms).map(Duration::from_millis)
     }
 
     /// The name, host and port of each address of a gateway.
@@ -151,7 +151,7 @@ impl<'a> Generator<'a> {
 }
 
 /// `None` for the default value, which in config entries means that the setting is absent.
-pub(crate) fn given<T: Default + PartialEq>(value: T) -> Option<T> {
+pub(crate) fn non_default<T: Default + PartialEq>(value: T) -> Option<T> {
     (value != T::default()).then_some(value)
 }
 

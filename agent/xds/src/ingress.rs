@@ -1,7 +1,7 @@
 //! The resources of an ingress gateway.
 
 use crate::clusters::{FailureCounts, Protection};
-use crate::generator::{Generator, given};
+use crate::generator::{Generator, non_default};
 use crate::listeners::{OUTBOUND, upstream_stats};
 use crate::proto::listener::{FilterChain, FilterChainMatch};
 use crate::proto::route::{RouteAction, VirtualHost};
@@ -16,13 +16,13 @@ use lictor_mesh::{Ingress, Outbound};
 use std::collections::BTreeSet;
 
 /// A service of one listener.
-struct Offer<'a> {
+struct OfferedService<'a> {
     name: &'a str,
     definition: &'a IngressService,
     outbound: &'a Outbound,
 }
 
-impl Offer<'_> {
+impl OfferedService<'_> {
     /// Whether its routes have nothing that Envoy could reject.
     fn is_plain(&self) -> bool {
         self.outbound.chain.nodes.values().all(|node| node.resolver.is_some() && node.load_balancer.is_none())
@@ -85,13 +85,13 @@ impl Generator<'_> {
         &mut self,
         ingress: &Ingress,
         definition: &IngressListener,
-        offers: &[Offer<'a>],
+        offers: &[OfferedService<'a>],
     ) -> (Vec<(&'a str, FilterChain)>, Vec<String>) {
         let port = definition.port;
         let (separate, shared): (Vec<_>, Vec<_>) = offers.iter().partition(|offer| own_certificate(offer).is_some());
         let groups = separate.into_iter().map(|offer| (format!("{port}_{}", offer.name), Some(offer), vec![offer]));
         let groups = groups.chain((!shared.is_empty()).then(|| (port.to_string(), None, shared)));
-        let chain = |(routes, owner, offers): (String, Option<&Offer<'a>>, Vec<&Offer<'_>>)| {
+        let chain = |(routes, owner, offers): (String, Option<&OfferedService<'a>>, Vec<&OfferedService<'_>>)| {
             let mut domains = BTreeSet::new();
             let mut plain = Vec::new();
             let mut optional = Vec::new();
@@ -127,7 +127,7 @@ impl Generator<'_> {
 }
 
 /// The entry and the list of services are watched separately, so only what both contain is offered.
-fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<Offer<'a>> {
+fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<OfferedService<'a>> {
     let offers =
         ingress.services.iter().filter(|(link, _)| link.port == listener.port).filter_map(|(link, outbound)| {
             let name = &link.service.name;
@@ -135,14 +135,14 @@ fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<Offer<
             let definition = find(name).or_else(|| find(WILDCARD))?;
             // A wildcard covers only the services that have the listener's protocol.
             let fits = definition.name != WILDCARD || outbound.chain.protocol == listener.protocol;
-            fits.then_some(Offer { name, definition, outbound })
+            fits.then_some(OfferedService { name, definition, outbound })
         });
     offers.collect()
 }
 
-fn virtual_host(offer: &Offer<'_>, port: u16) -> VirtualHost {
+fn virtual_host(offer: &OfferedService<'_>, port: u16) -> VirtualHost {
     let mut domains =
-        given(offer.definition.hosts().to_vec()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
+        non_default(offer.definition.hosts().to_vec()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
     // Clients name the port in `Host` unless it is the default.
     let with_port = domains.iter().filter(|domain| !domain.contains(':')).map(|domain| format!("{domain}:{port}"));
     domains.extend(Vec::from_iter(with_port));
@@ -152,7 +152,7 @@ fn virtual_host(offer: &Offer<'_>, port: u16) -> VirtualHost {
     host
 }
 
-fn own_certificate<'a>(offer: &Offer<'a>) -> Option<&'a SdsSource> {
+fn own_certificate<'a>(offer: &OfferedService<'a>) -> Option<&'a SdsSource> {
     offer.definition.tls.as_ref()?.sds.as_ref().filter(|sds| !sds.cert_resource.is_empty())
 }
 
@@ -166,8 +166,9 @@ fn transport(
     let own = listener.tls.clone().unwrap_or_default();
     let common = &ingress.entry.tls;
     let sources = [service, own.sds.as_ref(), common.sds.as_ref()];
-    let first =
-        |field: fn(&SdsSource) -> &String| sources.into_iter().flatten().find_map(|sds| given(field(sds).clone()));
+    let first = |field: fn(&SdsSource) -> &String| {
+        sources.into_iter().flatten().find_map(|sds| non_default(field(sds).clone()))
+    };
     let sds = first(|sds| &sds.cert_resource).map(|cert_resource| SdsSource {
         cert_resource,
         cluster_name: first(|sds| &sds.cluster_name).unwrap_or_default(),
@@ -175,14 +176,14 @@ fn transport(
     let limits = TlsParameters {
         min_version: or(&own.min_version, &common.min_version).to_owned(),
         max_version: or(&own.max_version, &common.max_version).to_owned(),
-        cipher_suites: given(own.cipher_suites.clone()).unwrap_or_else(|| common.cipher_suites.clone()),
+        cipher_suites: non_default(own.cipher_suites.clone()).unwrap_or_else(|| common.cipher_suites.clone()),
     };
     (sds.is_some() || own.enabled || common.enabled)
         .then(|| tls::ingress(leaf, sds.as_ref(), &limits, &listener.protocol))
 }
 
 fn protection(service: &IngressService, defaults: IngressDefaults, failures: FailureCounts) -> Protection {
-    let limit = |own: u32, default: u32| given(own).or_else(|| given(default)).map(i64::from);
+    let limit = |own: u32, default: u32| non_default(own).or_else(|| non_default(default)).map(i64::from);
     let limits = UpstreamLimits {
         max_connections: limit(service.max_connections, defaults.max_connections),
         max_pending_requests: limit(service.max_pending_requests, defaults.max_pending_requests),
@@ -191,8 +192,8 @@ fn protection(service: &IngressService, defaults: IngressDefaults, failures: Fai
     let own = service.passive_health_check.clone().unwrap_or_default();
     let common = defaults.passive_health_check.unwrap_or_default();
     let passive_check = PassiveHealthCheck {
-        interval: given(own.interval).unwrap_or(common.interval),
-        max_failures: given(own.max_failures).unwrap_or(common.max_failures),
+        interval: non_default(own.interval).unwrap_or(common.interval),
+        max_failures: non_default(own.max_failures).unwrap_or(common.max_failures),
         enforcing_consecutive_5xx: own.enforcing_consecutive_5xx.or(common.enforcing_consecutive_5xx),
         max_ejection_percent: own.max_ejection_percent.or(common.max_ejection_percent),
         base_ejection_time: own.base_ejection_time.or(common.base_ejection_time),

@@ -1,6 +1,6 @@
 //! Listeners and their filters.
 
-use crate::generator::{Generator, given, is_http2};
+use crate::generator::{Generator, is_http2, non_default};
 use crate::proto::Named;
 use crate::proto::core::{Address, Any, ConfigSource};
 use crate::proto::listener::{
@@ -10,7 +10,7 @@ use crate::proto::listener::{
 };
 use crate::proto::rbac::{HttpRbac, NetworkRbac, Rules};
 use crate::proto::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use crate::{access_log, rbac};
 use lictor_catalog::mesh::is_http;
 use lictor_mesh::{EXT_AUTHZ, Inbound, Intentions};
@@ -95,7 +95,7 @@ impl Generator<'_> {
     }
 
     /// `routes` are the names that it requests by RDS.
-    pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) -> &mut Encoded {
+    pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) -> &mut EncodedResource {
         self.add_shared_listener(listener, &[], routes)
     }
 
@@ -105,11 +105,11 @@ impl Generator<'_> {
         listener: &Listener,
         optional: &[(&str, FilterChain)],
         routes: Vec<String>,
-    ) -> &mut Encoded {
+    ) -> &mut EncodedResource {
         let parts = optional
             .iter()
             .map(|(service, chain)| (*service, Listener { filter_chains: vec![chain.clone()], ..Listener::default() }));
-        let mut encoded = Encoded::with_parts(listener, parts);
+        let mut encoded = EncodedResource::with_parts(listener, parts);
         encoded.children = routes;
         encoded.restricts = true;
         self.add(Kind::Listener, &listener.name, encoded)
@@ -138,7 +138,7 @@ impl Generator<'_> {
             stat_prefix: stat_name(stat_prefix),
             http_filters,
             tracing: Some(self.tracing.clone()),
-            max_request_headers_kb: given(self.settings.max_request_headers_kb),
+            max_request_headers_kb: non_default(self.settings.max_request_headers_kb),
             http2_protocol_options: is_http2(protocol).then_some(()),
             upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
             access_log: access_log::of_filter(&self.snapshot.registration.proxy.access_logs),
@@ -163,12 +163,12 @@ impl Generator<'_> {
     ) -> FilterChain {
         let filters = if is_http(protocol) {
             let mut manager = self.http_manager(name, protocol).with_route(Route::for_any_path(action));
-            self.guard_inbound(&mut manager.http_filters, name, true, inbound);
+            self.add_inbound_authorization(&mut manager.http_filters, name, true, inbound);
             self.apply_mesh_entry(&mut manager, protocol);
             vec![manager.into_filter()]
         } else {
             let mut filters = vec![self.tcp_proxy(name, action)];
-            self.guard_inbound(&mut filters, name, false, inbound);
+            self.add_inbound_authorization(&mut filters, name, false, inbound);
             filters
         };
         FilterChain {
@@ -179,7 +179,13 @@ impl Generator<'_> {
     }
 
     /// Inserts the filters for intentions and external authorization before the last one.
-    pub(crate) fn guard_inbound(&mut self, filters: &mut Vec<Filter>, name: &str, is_http: bool, inbound: &Inbound) {
+    pub(crate) fn add_inbound_authorization(
+        &mut self,
+        filters: &mut Vec<Filter>,
+        name: &str,
+        is_http: bool,
+        inbound: &Inbound,
+    ) {
         for intention in &inbound.intentions.by_source {
             let source = &intention.source_name;
             let destination = &intention.destination_name;
@@ -220,7 +226,7 @@ impl Generator<'_> {
             name: name.to_owned(),
             typed_config: Some(HttpRbac { rules: Some(rbac::rules(intentions, roots, true)) }.pack()),
         };
-        let encoded = self.add(Kind::Filter, name, Encoded::new(&config(intentions)));
+        let encoded = self.add(Kind::Filter, name, EncodedResource::new(&config(intentions)));
         if let Some(first) = intentions.by_source.iter().find(|intention| rbac::regexes(intention).next().is_some()) {
             let mut simpler = intentions.clone();
             for intention in simpler.by_source.iter_mut().filter(|intention| rbac::regexes(intention).next().is_some())
@@ -259,7 +265,7 @@ impl Generator<'_> {
         manager.path_with_escaped_slashes_action =
             number(&ESCAPED_SLASHES, &normalization.path_with_escaped_slashes_action);
         let headers_with_underscores_action = number(&UNDERSCORES, &normalization.headers_with_underscores_action);
-        manager.common_http_protocol_options = given(HttpProtocolOptions { headers_with_underscores_action });
+        manager.common_http_protocol_options = non_default(HttpProtocolOptions { headers_with_underscores_action });
     }
 }
 

@@ -48,7 +48,7 @@ impl Generator<'_> {
 
     fn plain_cluster(&self, name: String, connect_timeout: Option<Duration>) -> Cluster {
         let mut cluster = Cluster::new(name, connect_timeout.or_else(|| self.connect_timeout()));
-        cluster.protect(&Protection::default());
+        cluster.set_protection(&Protection::default());
         cluster
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The rules always list what is allowed, so that anything unforeseen is denied.
 
-use crate::generator::given;
+use crate::generator::non_default;
 use crate::proto::core::StringMatcher;
 use crate::proto::rbac::{
     Authenticated, PathMatcher, Permission, PermissionSet, Policy, Principal, PrincipalSet, Rules,
@@ -82,9 +82,10 @@ fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -
 
 fn requests(permission: &mesh::Permission) -> Permission {
     let Some(http) = &permission.http else { return any() };
-    let path = given(http.path_exact.clone()).map(StringMatcher::equal_to);
-    let path = path.or_else(|| given(http.path_regex.clone()).map(StringMatcher::regex));
-    let path = path.or_else(|| given(StringMatcher { prefix: given(http.path_prefix.clone()), ..Default::default() }));
+    let path = non_default(http.path_exact.clone()).map(StringMatcher::equal_to);
+    let path = path.or_else(|| non_default(http.path_regex.clone()).map(StringMatcher::regex));
+    let path = path
+        .or_else(|| non_default(StringMatcher { prefix: non_default(http.path_prefix.clone()), ..Default::default() }));
     let path = path.map(|path| Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Default::default() });
     let widen = |header: &HeaderMatch| {
         let widened = if permission.action == "allow" { None } else { in_any_line(header) };
@@ -113,7 +114,7 @@ fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
     } else if regex.ends_with(r"\$") {
         regex.trim_start_matches('^').to_owned()
     } else {
-        given(regex.trim_start_matches('^').trim_end_matches('$').to_owned())?
+        non_default(regex.trim_start_matches('^').trim_end_matches('$').to_owned())?
     };
     Some(HeaderMatch { name: name.clone(), regex: format!(r"(?:\C*,)?(?:{line})(?:,\C*)?"), ..HeaderMatch::default() })
 }

@@ -67,7 +67,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Variant {
     Whole,
-    /// An index of [`Encoded::fallbacks`].
+    /// An index of [`EncodedResource::fallbacks`].
     Fallback(usize),
     /// Without the parts of these services.
     Without(BTreeSet<String>),
@@ -75,7 +75,7 @@ pub(crate) enum Variant {
 
 /// An encoded resource, with the variants to try if Envoy rejects it.
 #[derive(Clone, Default)]
-pub(crate) struct Encoded {
+pub(crate) struct EncodedResource {
     /// A hash of the message, which is the same after a restart.
     pub(crate) version: String,
     pub(crate) message: Any,
@@ -93,7 +93,7 @@ pub(crate) struct Encoded {
     pub(crate) fallbacks: Vec<(&'static str, Any)>,
 }
 
-impl Encoded {
+impl EncodedResource {
     pub(crate) fn new(message: &impl Named) -> Self {
         Self::with_parts(message, [])
     }
@@ -187,7 +187,7 @@ impl Encoded {
 /// All resources of one proxy. It has no `Debug`, as it contains private keys.
 #[derive(Clone, Default)]
 pub struct Resources {
-    by_kind: [BTreeMap<String, Encoded>; Kind::ALL.len()],
+    by_kind: [BTreeMap<String, EncodedResource>; Kind::ALL.len()],
     /// The subset of `warnings` that deny traffic.
     pub(crate) denials: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
@@ -204,12 +204,12 @@ impl Resources {
         &self.denials
     }
 
-    pub(crate) const fn all(&self, kind: Kind) -> &BTreeMap<String, Encoded> {
+    pub(crate) const fn all(&self, kind: Kind) -> &BTreeMap<String, EncodedResource> {
         &self.by_kind[kind as usize]
     }
 
     /// Of several resources with one name, the first stays.
-    pub(crate) fn add(&mut self, kind: Kind, name: &str, encoded: Encoded) -> &mut Encoded {
+    pub(crate) fn add(&mut self, kind: Kind, name: &str, encoded: EncodedResource) -> &mut EncodedResource {
         self.by_kind[kind as usize].entry(name.to_owned()).or_insert(encoded)
     }
 
@@ -221,7 +221,7 @@ impl Resources {
         }
     }
 
-    pub(crate) fn get_mut(&mut self, kind: Kind, name: &str) -> Option<&mut Encoded> {
+    pub(crate) fn get_mut(&mut self, kind: Kind, name: &str) -> Option<&mut EncodedResource> {
         self.by_kind[kind as usize].get_mut(name)
     }
 }

@@ -1,14 +1,14 @@
 //! HTTP routes from routers, splitters and resolvers.
 
 use crate::clusters::cluster_name;
-use crate::generator::{Generator, given};
+use crate::generator::{Generator, non_default};
 use crate::proto::core::{Duration, HeaderValue, RegexMatcher, StringMatcher};
 use crate::proto::route::{
     ClusterWeight, ConnectionProperties, Cookie, HashPolicy, HashedName, HeaderMatcher, HeaderValueOption,
     QueryParameterMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost,
     WeightedCluster,
 };
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use lictor_catalog::mesh::{
     self, Chain, ChainNode, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch, RouteDestination,
     SignedDuration,
@@ -33,12 +33,12 @@ pub(crate) use modify_headers;
 impl Generator<'_> {
     /// Each of the `optional` hosts is left out if Envoy rejects it.
     pub(crate) fn add_routes(&mut self, name: &str, virtual_hosts: Vec<VirtualHost>, optional: &[VirtualHost]) {
-        let validate_clusters = given(self.snapshot.mesh.validate_clusters);
+        let validate_clusters = non_default(self.snapshot.mesh.validate_clusters);
         let routes = RouteConfiguration { name: name.to_owned(), virtual_hosts, validate_clusters };
         let parts = optional
             .iter()
             .map(|host| (&*host.name, RouteConfiguration { virtual_hosts: vec![host.clone()], ..Default::default() }));
-        self.add(Kind::Routes, name, Encoded::with_parts(&routes, parts));
+        self.add(Kind::Routes, name, EncodedResource::with_parts(&routes, parts));
     }
 }
 
@@ -118,7 +118,7 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
 
 /// Zero leaves Envoy's default, and a negative value turns the timeout off.
 pub(crate) fn timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Option<Duration> {
-    given(value).map(|value| value.get().unwrap_or_default().into())
+    non_default(value).map(|value| value.get().unwrap_or_default().into())
 }
 
 fn retry_policy(destination: &RouteDestination) -> Option<RetryPolicy> {
@@ -129,9 +129,9 @@ fn retry_policy(destination: &RouteDestination) -> Option<RetryPolicy> {
     if !destination.retry_on_status_codes.is_empty() {
         conditions.push("retriable-status-codes");
     }
-    given(RetryPolicy {
+    non_default(RetryPolicy {
         retry_on: conditions.join(","),
-        num_retries: given(destination.num_retries),
+        num_retries: non_default(destination.num_retries),
         retriable_status_codes: destination.retry_on_status_codes.clone(),
     })
 }
@@ -176,8 +176,8 @@ fn route_match(http: &HttpMatch) -> RouteMatch {
 }
 
 fn query_matcher(query: &QueryMatch) -> QueryParameterMatcher {
-    let exact = given(query.exact.clone()).map(StringMatcher::equal_to);
-    let string_match = exact.or_else(|| given(query.regex.clone()).map(StringMatcher::regex));
+    let exact = non_default(query.exact.clone()).map(StringMatcher::equal_to);
+    let string_match = exact.or_else(|| non_default(query.regex.clone()).map(StringMatcher::regex));
     QueryParameterMatcher {
         name: query.name.clone(),
         present_match: string_match.is_none().then_some(true),
@@ -189,18 +189,18 @@ fn query_matcher(query: &QueryMatch) -> QueryParameterMatcher {
 pub(crate) fn header_matchers(headers: &[HeaderMatch], methods: &[String]) -> Vec<HeaderMatcher> {
     let convert = |header: &HeaderMatch| {
         let text = StringMatcher {
-            exact: given(header.exact.clone()),
-            prefix: given(header.prefix.clone()),
-            suffix: given(header.suffix.clone()),
-            contains: given(header.contains.clone()),
-            safe_regex: given(header.regex.clone()).map(|regex| RegexMatcher { regex }),
+            exact: non_default(header.exact.clone()),
+            prefix: non_default(header.prefix.clone()),
+            suffix: non_default(header.suffix.clone()),
+            contains: non_default(header.contains.clone()),
+            safe_regex: non_default(header.regex.clone()).map(|regex| RegexMatcher { regex }),
             ignore_case: false,
         };
-        let string_match = given(text).map(|text| StringMatcher { ignore_case: header.ignore_case, ..text });
+        let string_match = non_default(text).map(|text| StringMatcher { ignore_case: header.ignore_case, ..text });
         let present_match = string_match.is_none().then_some(true);
         HeaderMatcher { name: header.name.clone(), invert_match: header.invert, present_match, string_match }
     };
-    let method = given(methods.join("|")).map(|regex| HeaderMatcher {
+    let method = non_default(methods.join("|")).map(|regex| HeaderMatcher {
         name: ":method".to_owned(),
         string_match: Some(StringMatcher::regex(regex)),
         ..HeaderMatcher::default()

@@ -1,7 +1,7 @@
 //! The resources of a `connect-proxy`.
 
 use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
-use crate::generator::{Generator, OWN_SETTINGS, given, is_http2};
+use crate::generator::{Generator, OWN_SETTINGS, is_http2, non_default};
 use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
 use crate::overrides::OverrideError;
 use crate::proto::Named as _;
@@ -45,15 +45,16 @@ impl<'a> Generator<'a> {
             "" => (if is_ip(host) { STATIC } else { STRICT_DNS }, Address::socket(host, port)),
             path => (STATIC, Address::pipe(path, 0)),
         };
-        let mut cluster = Cluster::new(name, given(self.settings.local_connect_timeout_ms).map(Duration::from_millis));
+        let mut cluster =
+            Cluster::new(name, non_default(self.settings.local_connect_timeout_ms).map(Duration::from_millis));
         let endpoint = Some(Endpoint { address: Some(address) });
         cluster.assign(discovery_type, vec![LbEndpoint { endpoint, ..LbEndpoint::default() }]);
         cluster
     }
 
     fn inbound(&mut self, inbound: &Inbound) -> Result<(), OverrideError> {
-        let listener = given(&*self.settings.envoy_public_listener_json);
-        match given(&*self.settings.envoy_local_cluster_json) {
+        let listener = non_default(&*self.settings.envoy_public_listener_json);
+        match non_default(&*self.settings.envoy_local_cluster_json) {
             Some(text) => self.custom_cluster(text, listener.is_none().then(|| LOCAL_APP.to_owned()), None)?,
             None => self.local_app(),
         }
@@ -71,8 +72,8 @@ impl<'a> Generator<'a> {
             cluster.set_http(&UpstreamHttpOptions { use_downstream_protocol_config: Some(both), ..Default::default() });
         }
         let thresholds = |max| vec![Thresholds { max_connections: Some(max), ..Thresholds::default() }];
-        cluster.circuit_breakers =
-            given(self.settings.max_inbound_connections).map(|max| CircuitBreakers { thresholds: thresholds(max) });
+        cluster.circuit_breakers = non_default(self.settings.max_inbound_connections)
+            .map(|max| CircuitBreakers { thresholds: thresholds(max) });
         self.add_cluster(&cluster);
     }
 
@@ -86,12 +87,12 @@ impl<'a> Generator<'a> {
             ..RouteAction::to(LOCAL_APP.to_owned())
         };
         let mut chain = self.inbound_chain(PUBLIC_LISTENER, &settings.protocol, inbound, action);
-        if let Some(max) = given(settings.max_inbound_connections) {
+        if let Some(max) = non_default(settings.max_inbound_connections) {
             let stat_prefix = "inbound_connection_limit".to_owned();
             let limit = ConnectionLimit { stat_prefix, max_connections: Some(max.into()) };
             chain.filters.insert(0, Filter::new("network.connection_limit", limit.pack()));
         }
-        let port = given(settings.bind_port).unwrap_or(own.port);
+        let port = non_default(settings.bind_port).unwrap_or(own.port);
         let mut listener = self.listener(PUBLIC_LISTENER, self.public_host(), port, INBOUND);
         listener.filter_chains.push(chain);
         listener.balance(&settings.balance_inbound_connections);
@@ -107,8 +108,8 @@ impl<'a> Generator<'a> {
     ) -> Result<(), OverrideError> {
         let name = upstream_name(upstream);
         let chain = &outbound.chain;
-        let listener = given(&*config.envoy_listener_json);
-        let mut cluster = given(&*config.envoy_cluster_json);
+        let listener = non_default(&*config.envoy_listener_json);
+        let mut cluster = non_default(&*config.envoy_cluster_json);
         if listener.is_some() && chain.nodes.len().max(chain.targets.len()) > 1 {
             return Err(OverrideError::Chain);
         }
@@ -185,7 +186,7 @@ impl<'a> Generator<'a> {
         let ExposePath { listener_port, path, local_path_port, protocol, .. } = definition;
         let suffix = if is_http2(protocol) { "_http2" } else { "" };
         let mut cluster = self.local_cluster(format!("exposed_cluster_{local_path_port}{suffix}"), *local_path_port);
-        cluster.speak(protocol);
+        cluster.set_protocol(protocol);
         self.add_cluster(&cluster);
         let matcher = Some(RouteMatch { path: Some(path.clone()), ..RouteMatch::default() });
         let route = Route { matcher, route: Some(RouteAction::to(cluster.name)), ..Route::default() };
@@ -199,7 +200,7 @@ impl<'a> Generator<'a> {
         let sources =
             FilterChainMatch { source_prefix_ranges: clients.iter().map(range).collect(), ..Default::default() };
         let chain = FilterChain::of(manager.with_route(route).into_filter());
-        listener.filter_chains.push(FilterChain { filter_chain_match: given(sources), ..chain });
+        listener.filter_chains.push(FilterChain { filter_chain_match: non_default(sources), ..chain });
         self.add_listener(&listener, Vec::new());
     }
 }

@@ -1,7 +1,7 @@
 //! The resources of a terminating gateway. The SNI of a connection selects the service and its subset.
 
 use crate::clusters::Protection;
-use crate::generator::{Generator, given};
+use crate::generator::{Generator, non_default};
 use crate::listeners::{INBOUND, upstream_stats};
 use crate::proto::cluster::Cluster;
 use crate::proto::listener::{FilterChain, FilterChainMatch};
@@ -32,7 +32,7 @@ impl Generator<'_> {
                 let only_passing = service.resolver.subsets.get(subset).is_some_and(|subset| subset.only_passing);
                 self.linked_cluster(sni.clone(), service, instances, only_passing);
                 let action = RouteAction {
-                    auto_host_rewrite: given(service.link.auto_host_rewrite),
+                    auto_host_rewrite: non_default(service.link.auto_host_rewrite),
                     timeout: timeout(service.resolver.request_timeout),
                     hash_policy: hash_policies(service.resolver.load_balancer.as_ref()),
                     ..RouteAction::to(sni.clone())
@@ -63,8 +63,8 @@ impl Generator<'_> {
             Cluster::new(name.clone(), service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);
         cluster.balance(service.resolver.load_balancer.as_ref());
-        cluster.protect(&Protection::default());
-        cluster.speak(&service.protocol);
+        cluster.set_protection(&Protection::default());
+        cluster.set_protocol(&service.protocol);
         self.add_gateway_cluster(cluster, instances, only_passing);
         if let Some(encoded) = self.resources.get_mut(Kind::Cluster, &name) {
             encoded.restricts = !service.link.ca_file.is_empty();

@@ -7,7 +7,7 @@ use crate::proto::tls::{
     Secret, SubjectAltNameMatcher, TlsCertificate, TlsParameters, TransportSocket, UpstreamTlsContext,
 };
 use crate::proto::{API_V3, Named};
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use lictor_catalog::mesh::{self, ChainTarget, GatewayService, SdsSource};
 use lictor_mesh::Leaf;
 use std::net::IpAddr;
@@ -69,7 +69,7 @@ impl Generator<'_> {
     /// Unlike a change of a listener, that of a secret ends no connection.
     fn add_secret(&mut self, name: String, secret: impl FnOnce() -> Secret) -> SdsSecretConfig {
         if !self.resources.all(Kind::Secret).contains_key(&name) {
-            let encoded = Encoded::new(&Secret { name: name.clone(), ..secret() });
+            let encoded = EncodedResource::new(&Secret { name: name.clone(), ..secret() });
             "the CA's configuration".clone_into(&mut self.add(Kind::Secret, &name, encoded).origin);
         }
         // With another source, Envoy would forget the secret without requesting it again.

@@ -14,9 +14,9 @@ use serde::Deserialize;
 /// Maximum length of a chain of assumed roles, which may be a cycle.
 const ROLES_MAX: usize = 8;
 
-type Found = reqsign_core::Result<Option<Credential>>;
+type CredentialResult = reqsign_core::Result<Option<Credential>>;
 
-pub(super) async fn find(context: &Context, region: &str, arguments: &Arguments) -> Found {
+pub(super) async fn find(context: &Context, region: &str, arguments: &Arguments) -> CredentialResult {
     let text = |key| arguments.get(key).map(str::to_owned);
     if let Some((access_key_id, secret_access_key)) = text("access_key_id").zip(text("secret_access_key")) {
         return Ok(Some(Credential {
@@ -47,7 +47,7 @@ struct Sts<'a> {
 impl Sts<'_> {
     fn web_identity(&self) -> WebIdentity {
         let regional = WebIdentity::new().with_region(self.region.to_owned()).with_regional_sts_endpoint();
-        match self.variant() {
+        match self.special_endpoint() {
             Some(endpoint) => regional.with_sts_endpoint(endpoint),
             None => regional,
         }
@@ -55,12 +55,12 @@ impl Sts<'_> {
 
     /// The FIPS or dual-stack endpoint of STS, if one is requested. reqsign finds all other endpoints, also in the
     /// profile.
-    fn variant(&self) -> Option<String> {
+    fn special_endpoint(&self) -> Option<String> {
         (is_true("AWS_USE_FIPS_ENDPOINT") || is_true("AWS_USE_DUALSTACK_ENDPOINT"))
             .then(|| super::endpoint("sts", self.region))
     }
 
-    async fn of_profile(&self, profile: &Profile, roles_left: usize) -> Found {
+    async fn of_profile(&self, profile: &Profile, roles_left: usize) -> CredentialResult {
         let Self { context, region } = *self;
         let Some(role) = profile.get("role_arn") else {
             let own = DefaultCredentialProvider::builder().with_profile(profile.name());

@@ -14,13 +14,13 @@ use tokio::process::Command;
 /// Where the kubelet mounts a pod's service account.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-pub(super) struct Access {
+pub(super) struct ClusterAccess {
     pub(super) server: String,
     pub(super) settings: Settings,
     pub(super) token: Option<String>,
 }
 
-pub(super) async fn find(kubeconfig: Option<&str>) -> Result<Access, Error> {
+pub(super) async fn find(kubeconfig: Option<&str>) -> Result<ClusterAccess, Error> {
     let mut paths: Vec<PathBuf> = match (kubeconfig, variable("KUBECONFIG")) {
         (Some(path), _) => vec![path.into()],
         (None, Some(paths)) => std::env::split_paths(&paths).collect(),
@@ -36,14 +36,14 @@ pub(super) async fn find(kubeconfig: Option<&str>) -> Result<Access, Error> {
         return Err(Error::Missing { what: "Kubernetes cluster", cause: absent, remedy });
     };
     let directory = Path::new(SERVICE_ACCOUNT);
-    Ok(Access {
+    Ok(ClusterAccess {
         server: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
         settings: Settings { ca: Some(system::read(&directory.join("ca.crt")).await?), ..Settings::default() },
         token: Some(read_token(&directory.join("token")).await?),
     })
 }
 
-async fn configured(kubeconfig: &Kubeconfig) -> Result<Access, Error> {
+async fn configured(kubeconfig: &Kubeconfig) -> Result<ClusterAccess, Error> {
     let (cluster, user) = kubeconfig.current()?;
     let ca = pem(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
     let credentials = match user {
@@ -55,7 +55,11 @@ async fn configured(kubeconfig: &Kubeconfig) -> Result<Access, Error> {
     let ca = ca.map(String::into_bytes);
     let settings =
         Settings { ca, identity, insecure: cluster.insecure_skip_tls_verify == Some(true), ..Settings::default() };
-    Ok(Access { server: cluster.server.clone(), settings, token: credentials.token.filter(|token| !token.is_empty()) })
+    Ok(ClusterAccess {
+        server: cluster.server.clone(),
+        settings,
+        token: credentials.token.filter(|token| !token.is_empty()),
+    })
 }
 
 /// The fields are those of an `ExecCredential`'s status; certificate and key are PEM.

@@ -1,6 +1,6 @@
 //! Lists a collection, and then watches it from the version of the list.
 
-use super::access::{self, Access};
+use super::access::{self, ClusterAccess};
 use super::error_code;
 use crate::Error;
 use crate::api::{self, Api};
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch in all namespaces", error_code };
 /// Objects in a page, unless they are too large for one response.
-const PAGE: usize = 200;
+const PAGE_SIZE: usize = 200;
 const OBJECTS_MAX: usize = 200_000;
 /// etcd stores objects of up to 1.5 MiB, in a denser encoding.
 const EVENT_MAX: usize = 8 << 20;
@@ -142,7 +142,7 @@ impl Cluster {
 }
 
 struct Connection<'a> {
-    access: Access,
+    access: ClusterAccess,
     client: Client,
     path: &'a str,
 }
@@ -157,7 +157,7 @@ impl Connection<'_> {
     async fn list<T>(&self, fields: Option<&str>, decode: fn(&str) -> T) -> Result<(BTreeMap<Key, T>, String), Error> {
         let mut objects = BTreeMap::new();
         let mut token = None::<String>;
-        let mut size = PAGE;
+        let mut size = PAGE_SIZE;
         let mut count = 0;
         while count < OBJECTS_MAX {
             let limit = size.to_string();
@@ -197,7 +197,7 @@ impl Connection<'_> {
         match response.status() {
             StatusCode::OK => Ok(Some(response)),
             StatusCode::GONE => Ok(None),
-            status => Err(API.refusal(status, &[])),
+            status => Err(API.status_error(status, &[])),
         }
     }
 }
@@ -215,8 +215,8 @@ async fn read_events<T>(
 ) -> Result<Option<String>, Error> {
     let mut line = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
-        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
-            line.extend_from_slice(piece);
+        for fragment in chunk.split_inclusive(|byte| *byte == b'\n') {
+            line.extend_from_slice(fragment);
             if line.len() > EVENT_MAX {
                 return Err(failed(ClientError::TooLarge(EVENT_MAX)));
             }
@@ -231,7 +231,7 @@ async fn read_events<T>(
                 ("DELETED", _) => report(Event::Changed(key, None)),
                 ("BOOKMARK", _) => {}
                 ("ERROR", Ok(StatusCode::GONE)) => return Ok(None),
-                ("ERROR", Ok(status)) => return Err(API.refusal(status, object.get().as_bytes())),
+                ("ERROR", Ok(status)) => return Err(API.status_error(status, object.get().as_bytes())),
                 _ => return Err(Error::Response(API.name)),
             }
             version = metadata.resource_version;

@@ -1,6 +1,6 @@
 //! Mesh gateways: those that a proxy connects to, and what one of them needs itself.
 
-use super::{Assembly, Failure, all};
+use super::{Assembly, AssemblyError, all};
 use crate::data::{Data, Health, Instance, Instances};
 use crate::resource::Resource;
 use crate::snapshot::{LocalTarget, MeshGateway, Role};
@@ -14,7 +14,7 @@ const IS_GATEWAY: &str = r#"Service.Kind == "mesh-gateway""#;
 
 impl Assembly<'_> {
     /// The mesh gateways of another datacenter at their WAN addresses, or those of this one.
-    pub(super) fn gateways(&mut self, datacenter: Option<&str>) -> Result<Instances, Failure> {
+    pub(super) fn gateways(&mut self, datacenter: Option<&str>) -> Result<Instances, AssemblyError> {
         let remote = || datacenter.map(str::to_owned);
         let names = self.names(Resource::MeshGateways(remote()))?;
         let lists: Vec<_> = all(names.iter().map(|name| self.instances(name, IS_GATEWAY, false, remote())))?;
@@ -25,12 +25,12 @@ impl Assembly<'_> {
         Ok(gateways.into())
     }
 
-    fn names(&mut self, resource: Resource) -> Result<Arc<BTreeSet<String>>, Failure> {
+    fn names(&mut self, resource: Resource) -> Result<Arc<BTreeSet<String>>, AssemblyError> {
         let names = read!(self, resource, Names);
-        Ok(self.tolerate(names)?.unwrap_or_default())
+        Ok(self.optional(names)?.unwrap_or_default())
     }
 
-    pub(super) fn mesh_gateway(&mut self, own: &str, previous: Option<&Role>) -> Result<MeshGateway, Failure> {
+    pub(super) fn mesh_gateway(&mut self, own: &str, previous: Option<&Role>) -> Result<MeshGateway, AssemblyError> {
         let previous = if let Some(Role::MeshGateway(previous)) = previous { Some(previous) } else { None };
         let mut unknown = BTreeSet::new();
         let services = self.local_targets(previous);
@@ -41,7 +41,7 @@ impl Assembly<'_> {
     fn local_targets(
         &mut self,
         previous: Option<&MeshGateway>,
-    ) -> Result<BTreeMap<(String, String), LocalTarget>, Failure> {
+    ) -> Result<BTreeMap<(String, String), LocalTarget>, AssemblyError> {
         let names = read!(self, Resource::Services, Names);
         let entries = read!(self, Resource::ResolverEntries, ResolverEntries)?;
         let names = names?;
@@ -73,14 +73,14 @@ impl Assembly<'_> {
         own: &str,
         previous: Option<&MeshGateway>,
         unknown: &mut BTreeSet<String>,
-    ) -> Result<BTreeMap<String, Instances>, Failure> {
+    ) -> Result<BTreeMap<String, Instances>, AssemblyError> {
         let listed = self.names(Resource::Datacenters)?;
         // A server that has just started lists no other datacenter until it has joined the WAN again.
         let known = previous.iter().flat_map(|previous| &*previous.datacenters);
         let known = known.filter(|(_, gateways)| !gateways.is_empty()).map(|(name, _)| name);
         let names: BTreeSet<_> = listed.iter().chain(known).filter(|name| *name != own).collect();
         all(names.into_iter().map(|name| {
-            match (self.noting(name, unknown, |this| this.gateways(Some(name))), previous) {
+            match (self.tracking_unknown(name, unknown, |this| this.gateways(Some(name))), previous) {
                 (Err(_), Some(previous)) => {
                     unknown.extend(previous.unknown.get(name).cloned());
                     Ok((name.clone(), previous.datacenters.get(name).cloned().unwrap_or_default()))
@@ -93,7 +93,7 @@ impl Assembly<'_> {
 
 /// The gateways as stand-ins for a target's instances. They count as critical while the target has no healthy instance,
 /// so that the proxy fails over.
-pub(super) fn in_place_of_target(gateways: &[Instance], target: &[Instance], only_passing: bool) -> Instances {
+pub(super) fn with_target_health(gateways: &[Instance], target: &[Instance], only_passing: bool) -> Instances {
     let is_served = target.iter().any(|instance| instance.is_healthy(only_passing));
     let is_usable = target.iter().any(|instance| instance.is_usable(only_passing));
     let health = |gateway: &Instance| match gateway.health {

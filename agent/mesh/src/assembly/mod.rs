@@ -36,7 +36,7 @@ pub enum Incomplete {
 }
 
 /// Why an attempt has produced no snapshot; `None` if a resource has not arrived yet.
-pub(crate) type Failure = Option<Incomplete>;
+pub(crate) type AssemblyError = Option<Incomplete>;
 
 /// The value of a resource, which must have this variant of [`Data`].
 macro_rules! read {
@@ -62,13 +62,13 @@ pub(crate) struct Assembly<'a> {
 }
 
 /// What all upstreams of a proxy depend on.
-struct Origin<'a> {
+struct UpstreamContext<'a> {
     roots: &'a Roots,
     datacenter: &'a str,
     is_denied: bool,
 }
 
-impl Origin<'_> {
+impl UpstreamContext<'_> {
     fn remote(&self, datacenter: &str) -> Remote {
         (!datacenter.is_empty() && datacenter != self.datacenter).then(|| datacenter.to_owned())
     }
@@ -79,7 +79,7 @@ impl<'a> Assembly<'a> {
         Self { data, needs: HashSet::new(), is_waiting: false, warnings: Vec::new(), unknown_reads: 0 }
     }
 
-    fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, Failure> {
+    fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, AssemblyError> {
         let result = match self.data.get(&resource) {
             None => Err(None),
             Some(data @ (Data::Refused(reason) | Data::Unknown(reason))) => {
@@ -94,7 +94,12 @@ impl<'a> Assembly<'a> {
     }
 
     /// Adds `name` to `unknown` if `read` depends on a datacenter that has not responded.
-    fn noting<T>(&mut self, name: &str, unknown: &mut BTreeSet<String>, read: impl FnOnce(&mut Self) -> T) -> T {
+    fn tracking_unknown<T>(
+        &mut self,
+        name: &str,
+        unknown: &mut BTreeSet<String>,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let before = self.unknown_reads;
         let value = read(self);
         if self.unknown_reads > before {
@@ -104,7 +109,7 @@ impl<'a> Assembly<'a> {
     }
 
     /// Turns a missing or refused resource into a warning. For resources that the rest of the proxy can work without.
-    fn tolerate<T>(&mut self, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    fn optional<T>(&mut self, result: Result<T, AssemblyError>) -> Result<Option<T>, AssemblyError> {
         match result {
             Err(Some(incomplete)) => {
                 self.warnings.push(format!("{incomplete}; the traffic that depends on it is refused"));
@@ -119,7 +124,7 @@ impl<'a> Assembly<'a> {
         source: &Source,
         is_envoy: bool,
         previous: Option<&Snapshot>,
-    ) -> Result<Snapshot, Failure> {
+    ) -> Result<Snapshot, AssemblyError> {
         let registration = match source {
             Source::Id(id) => read!(self, Resource::Registration(id.clone()), Registration)?,
             Source::Value(registration) => Arc::clone(registration),
@@ -157,27 +162,32 @@ impl<'a> Assembly<'a> {
         is_denied
     }
 
-    fn inbound(&mut self, service: &str, is_denied: bool, is_running: bool) -> Result<Inbound, Failure> {
+    fn inbound(&mut self, service: &str, is_denied: bool, is_running: bool) -> Result<Inbound, AssemblyError> {
         let leaf = read!(self, Resource::Leaf(service.to_owned()), Leaf);
         let intentions = read!(self, Resource::Intentions(service.to_owned()), Intentions);
         // A running proxy whose intentions cannot be read must get a snapshot that denies, or it would keep enforcing
         // its last intentions.
         let leaf = leaf?;
-        let intentions = if is_running { self.tolerate(intentions)?.unwrap_or_default() } else { intentions? };
+        let intentions = if is_running { self.optional(intentions)?.unwrap_or_default() } else { intentions? };
         if intentions.requires_jwt {
             self.warnings.push(format!("JWTs are not verified, so the intentions of {service:?} that need one deny"));
         }
         Ok(Inbound { leaf, intentions: if is_denied { Arc::default() } else { intentions } })
     }
 
-    fn sidecar(&mut self, own: &Registration, is_denied: bool, previous: Option<&Role>) -> Result<Sidecar, Failure> {
+    fn sidecar(
+        &mut self,
+        own: &Registration,
+        is_denied: bool,
+        previous: Option<&Role>,
+    ) -> Result<Sidecar, AssemblyError> {
         let inbound = self.inbound(own.identity(), is_denied, previous.is_some())?;
         let roots = read!(self, Resource::Roots, Roots)?;
         if own.proxy.mode == "transparent" {
             self.warnings.push("transparent proxying is not supported; list the upstreams of the proxy".to_owned());
         }
-        let origin = Origin { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
-        let upstreams: Vec<_> = own.proxy.upstreams.iter().map(|upstream| self.upstream(upstream, &origin)).collect();
+        let context = UpstreamContext { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
+        let upstreams: Vec<_> = own.proxy.upstreams.iter().map(|upstream| self.upstream(upstream, &context)).collect();
         let upstreams = match (upstreams.into_iter().collect(), previous) {
             (Ok(upstreams), _) => upstreams,
             // New intentions and certificates must not wait for an upstream.
@@ -191,17 +201,17 @@ impl<'a> Assembly<'a> {
     fn upstream(
         &mut self,
         upstream: &Upstream,
-        origin: &Origin<'_>,
-    ) -> Result<(Upstream, UpstreamConfig, Outbound), Failure> {
+        context: &UpstreamContext<'_>,
+    ) -> Result<(Upstream, UpstreamConfig, Outbound), AssemblyError> {
         let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = upstream;
         let (settings, problem) = match upstream.settings() {
             Err(error) => (UpstreamConfig::default(), Some(format!("its Config is invalid: {}", error.cause))),
             Ok(settings) if !peer.is_empty() => (settings, Some("peering is not supported".to_owned())),
             Ok(settings) => (settings, None),
         };
-        let domain = &origin.roots.trust_domain;
-        let remote = origin.remote(datacenter);
-        let datacenter = or(datacenter, origin.datacenter);
+        let domain = &context.roots.trust_domain;
+        let remote = context.remote(datacenter);
+        let datacenter = or(datacenter, context.datacenter);
         let found = if let Some(problem) = problem {
             self.warnings.push(format!("the upstream {name:?} gets no traffic: {problem}"));
             None
@@ -209,11 +219,11 @@ impl<'a> Assembly<'a> {
             let connect_timeout = SignedDuration(settings.connect_timeout_ms.max(0).saturating_mul(1_000_000));
             let protocol = settings.protocol.to_lowercase();
             let overrides = ChainOverrides { mesh_gateway: upstream.mesh_gateway.clone(), protocol, connect_timeout };
-            self.outbound(name, overrides, remote, origin)?
+            self.outbound(name, overrides, remote, context)?
         } else {
             let cluster = format!("{name}.{DEFAULT}.{datacenter}.query.{domain}");
             let mut unknown = BTreeSet::new();
-            let result = self.noting(&cluster, &mut unknown, |this| {
+            let result = self.tracking_unknown(&cluster, &mut unknown, |this| {
                 this.read(Resource::Query(name.clone(), remote), |data| match data {
                     Data::Query { service, datacenter: found_in, instances } => Some(direct(
                         service,
@@ -227,7 +237,7 @@ impl<'a> Assembly<'a> {
             });
             let empty = direct(name, cluster, &settings, Instances::default(), datacenter);
             let provisional = (!unknown.is_empty()).then_some(Outbound { unknown, ..empty });
-            self.tolerate(result)?.or(provisional).filter(|_| !origin.is_denied)
+            self.optional(result)?.or(provisional).filter(|_| !context.is_denied)
         };
         let outbound = found.unwrap_or_else(|| {
             let cluster = format!("{name}.{DEFAULT}.{datacenter}.unreachable.{domain}");
@@ -242,42 +252,42 @@ impl<'a> Assembly<'a> {
         service: &str,
         overrides: ChainOverrides,
         datacenter: Remote,
-        origin: &Origin<'_>,
-    ) -> Result<Option<Outbound>, Failure> {
+        context: &UpstreamContext<'_>,
+    ) -> Result<Option<Outbound>, AssemblyError> {
         let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides, datacenter }, Chain);
-        let Some(chain) = self.tolerate(chain)? else { return Ok(None) };
+        let Some(chain) = self.optional(chain)? else { return Ok(None) };
         let mut unknown = BTreeSet::new();
-        let instances = all(chain
-            .targets
-            .iter()
-            .map(|(id, target)| Ok((id.clone(), self.noting(id, &mut unknown, |this| this.target(target, origin))?))))?;
+        let instances = all(chain.targets.iter().map(|(id, target)| {
+            Ok((id.clone(), self.tracking_unknown(id, &mut unknown, |this| this.target(target, context))?))
+        }))?;
         Ok(Some(Outbound { chain, instances, unknown }))
     }
 
     /// What a proxy connects to for this target.
-    fn target(&mut self, target: &ChainTarget, origin: &Origin<'_>) -> Result<Instances, Failure> {
-        let remote = origin.remote(&target.datacenter);
+    fn target(&mut self, target: &ChainTarget, context: &UpstreamContext<'_>) -> Result<Instances, AssemblyError> {
+        let remote = context.remote(&target.datacenter);
         let gateways = match &*target.mesh_gateway.mode {
-            _ if origin.is_denied => return Ok(Instances::default()),
-            _ if !target.peer.is_empty() => return Ok(self.refuse(target, "peering is not supported")),
+            _ if context.is_denied => return Ok(Instances::default()),
+            _ if !target.peer.is_empty() => return Ok(self.warn_unreachable(target, "peering is not supported")),
             _ if remote.is_none() => None,
             "" | "none" => None,
             "local" => Some(self.gateways(None)),
             "remote" => Some(self.gateways(remote.as_deref())),
-            _ => return Ok(self.refuse(target, "set MeshGateway.Mode to local, remote or none")),
+            _ => return Ok(self.warn_unreachable(target, "set MeshGateway.Mode to local, remote or none")),
         };
         let instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
         let Some(gateways) = gateways.transpose()? else { return Ok(instances) };
         if gateways.is_empty() {
             let mode = &target.mesh_gateway.mode;
-            return Ok(
-                self.refuse(target, &format!("no {mode} mesh gateway is registered, or the token may not read it"))
-            );
+            return Ok(self.warn_unreachable(
+                target,
+                &format!("no {mode} mesh gateway is registered, or the token may not read it"),
+            ));
         }
-        Ok(gateways::in_place_of_target(&gateways, &instances, target.subset.only_passing))
+        Ok(gateways::with_target_health(&gateways, &instances, target.subset.only_passing))
     }
 
-    fn refuse(&mut self, target: &ChainTarget, reason: &str) -> Instances {
+    fn warn_unreachable(&mut self, target: &ChainTarget, reason: &str) -> Instances {
         self.warnings.push(format!("the target {:?} gets no traffic: {reason}", target.id));
         Instances::default()
     }
@@ -288,7 +298,7 @@ impl<'a> Assembly<'a> {
         filter: &str,
         connect: bool,
         datacenter: Remote,
-    ) -> Result<Instances, Failure> {
+    ) -> Result<Instances, AssemblyError> {
         // A terminating gateway applies the filter itself, to the instances behind it.
         let filter = if connect && !filter.is_empty() {
             format!(r#"Service.Kind == "terminating-gateway" or ({filter})"#)
@@ -297,10 +307,10 @@ impl<'a> Assembly<'a> {
         };
         let resource = Resource::Instances { service: service.to_owned(), filter, connect, datacenter };
         let instances = read!(self, resource, Instances);
-        Ok(self.tolerate(instances)?.unwrap_or_default())
+        Ok(self.optional(instances)?.unwrap_or_default())
     }
 
-    fn ingress(&mut self, gateway: &str, is_denied: bool) -> Result<Ingress, Failure> {
+    fn ingress(&mut self, gateway: &str, is_denied: bool) -> Result<Ingress, AssemblyError> {
         let leaf: Result<Arc<Leaf>, _> = read!(self, Resource::Leaf(gateway.to_owned()), Leaf);
         let entry = or_default(read!(self, Resource::IngressEntry(gateway.to_owned()), IngressEntry));
         let links = read!(self, Resource::GatewayServices(gateway.to_owned()), GatewayServices);
@@ -308,10 +318,10 @@ impl<'a> Assembly<'a> {
         let leaf = leaf?;
         let entry = entry?;
         let links = links?;
-        let origin = Origin { roots: &roots, datacenter: leaf.datacenter(), is_denied };
+        let context = UpstreamContext { roots: &roots, datacenter: leaf.datacenter(), is_denied };
         let services =
             links.iter().filter(|link| link.gateway_kind == ServiceKind::IngressGateway.as_str()).map(|link| {
-                let outbound = self.outbound(&link.service.name, ChainOverrides::default(), None, &origin)?;
+                let outbound = self.outbound(&link.service.name, ChainOverrides::default(), None, &context)?;
                 Ok(outbound.map(|outbound| (link.clone(), outbound)))
             });
         let services: Vec<_> = all(services)?;
@@ -323,7 +333,7 @@ impl<'a> Assembly<'a> {
         gateway: &Registration,
         is_denied: bool,
         previous: Option<&Role>,
-    ) -> Result<Arc<[Linked]>, Failure> {
+    ) -> Result<Arc<[Linked]>, AssemblyError> {
         let links = read!(self, Resource::GatewayServices(gateway.service.clone()), GatewayServices)?;
         let links = links.iter().filter(|link| link.gateway_kind == ServiceKind::TerminatingGateway.as_str());
         let services = links.map(|link| match (self.linked(link, &gateway.proxy, is_denied), previous) {
@@ -331,12 +341,12 @@ impl<'a> Assembly<'a> {
             (Err(None), Some(Role::Terminating(previous))) => {
                 Ok(previous.iter().find(|known| known.link.service == link.service).cloned())
             }
-            (linked, _) => self.tolerate(linked),
+            (linked, _) => self.optional(linked),
         });
         Ok(all::<_, Vec<_>>(services)?.into_iter().flatten().collect())
     }
 
-    fn linked(&mut self, link: &GatewayService, gateway: &Proxy, is_denied: bool) -> Result<Linked, Failure> {
+    fn linked(&mut self, link: &GatewayService, gateway: &Proxy, is_denied: bool) -> Result<Linked, AssemblyError> {
         let service = &link.service.name;
         let overrides = ChainOverrides::default();
         let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
@@ -371,11 +381,11 @@ fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
 }
 
 /// Collects results without stopping at the first failure, so that every needed resource is recorded.
-fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, Failure>>) -> Result<C, Failure> {
+fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, AssemblyError>>) -> Result<C, AssemblyError> {
     results.collect::<Vec<_>>().into_iter().collect()
 }
 
-fn or_default<T: Default>(result: Result<T, Failure>) -> Result<T, Failure> {
+fn or_default<T: Default>(result: Result<T, AssemblyError>) -> Result<T, AssemblyError> {
     if let Err(Some(Incomplete::Missing(_))) = result { Ok(T::default()) } else { result }
 }
 

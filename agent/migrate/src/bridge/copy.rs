@@ -19,7 +19,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Rows in one log entry. A row has at most 512 KiB.
-const BATCH: usize = 32;
+const BATCH_SIZE: usize = 32;
 /// The retry interval for a list that this release of Consul does not have, or has disabled.
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -75,7 +75,7 @@ impl List {
 }
 
 pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
-    let follow = |list| Follower { context, list, index: 0, details: BTreeMap::new() }.run();
+    let follow = |list| ListCopier { context, list, index: 0, details: BTreeMap::new() }.run();
     join(join_all(List::all(context.host).into_iter().map(follow)), compare_roots(context)).await;
 }
 
@@ -113,7 +113,7 @@ async fn compare_roots<H: Host>(context: &Context<'_, H>) {
     }
 }
 
-struct Follower<'a, H> {
+struct ListCopier<'a, H> {
     context: &'a Context<'a, H>,
     list: List,
     index: u64,
@@ -121,7 +121,7 @@ struct Follower<'a, H> {
     details: BTreeMap<(String, Option<u64>), Value>,
 }
 
-impl<H: Host> Follower<'_, H> {
+impl<H: Host> ListCopier<'_, H> {
     async fn run(mut self) {
         let mut delay = POLL_INTERVAL;
         let context = self.context;
@@ -173,13 +173,13 @@ impl<H: Host> Follower<'_, H> {
             List::Entries(kind) => entry_changes(kind, &source, &own, &is_unreadable),
             List::Queries => {
                 for (id, query) in differences(queries(&source), &queries(&own), &is_unreadable) {
-                    context.step(BridgeCommand::CopyQuery(id, query.map(Box::new))).await?;
+                    context.write_in_phase(BridgeCommand::CopyQuery(id, query.map(Box::new))).await?;
                 }
                 Vec::new()
             }
         };
-        for batch in changes.chunks(BATCH) {
-            context.step(BridgeCommand::Copy(batch.to_vec())).await?;
+        for batch in changes.chunks(BATCH_SIZE) {
+            context.write_in_phase(BridgeCommand::Copy(batch.to_vec())).await?;
         }
         self.index = index.max(1);
         Ok(problems)

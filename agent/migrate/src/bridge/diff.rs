@@ -82,8 +82,8 @@ impl Rows {
             let id = service.id.folded();
             let stored = target.service(&node.name, &id);
             let checks = || [rows(""), rows(&id)].concat();
-            if stored.is_none_or(|stored| essence(stored) != essence(service)) {
-                let service = Service { proxy: service.proxy.clone(), ..essence(service) };
+            if stored.is_none_or(|stored| comparable(stored) != comparable(service)) {
+                let service = Service { proxy: service.proxy.clone(), ..comparable(service) };
                 writes.push(register(node, Some(service), checks()));
             }
             // The checks are also written separately, in case Consul refuses the new version of the service.
@@ -124,7 +124,7 @@ fn is_same_check(wanted: &Check, stored: &Check, cluster: Cluster) -> bool {
 }
 
 /// The service without the fields that differ between the clusters for the same registration.
-fn essence(service: &Service) -> Service {
+fn comparable(service: &Service) -> Service {
     let proxy = serde_json::from_str(&service.proxy).ok().and_then(|proxy| without_zeros(&proxy));
     let proxy = proxy.map(|proxy| proxy.to_string()).unwrap_or_default();
     let mut service =

@@ -4,7 +4,7 @@ use super::copy::List;
 use super::diff::Rows;
 use super::finish::{RENEWAL_INTERVAL, names, renew_sessions};
 use super::mirror::{execute, read_catalog, read_lictor, read_members};
-use super::plan::{Action, Cluster, Side};
+use super::plan::{Action, Cluster, ClusterState};
 use super::{BridgeError, Context, LOG};
 use futures_util::future::join;
 use lictor_api::call::Method;
@@ -76,7 +76,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
         _ => for_mirrors(context, Cluster::Lictor, &read_lictor(context).await?, removal).await?,
     }
     let in_consul = async {
-        let side = Side { members: read_members(context).await?, ..read_catalog(context, 0).await?.0 };
+        let side = ClusterState { members: read_members(context).await?, ..read_catalog(context, 0).await?.0 };
         for_mirrors(context, Cluster::Consul, &side, removal).await
     };
     // Consul may be gone for good.
@@ -87,7 +87,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
     } else {
         context.state.findings().last_error = None;
     }
-    context.step(BridgeCommand::Set(phase, String::new().into())).await
+    context.write_in_phase(BridgeCommand::Set(phase, String::new().into())).await
 }
 
 fn removal(node: &Node) -> Vec<Command> {
@@ -99,7 +99,7 @@ fn removal(node: &Node) -> Vec<Command> {
 async fn for_mirrors<H: Host>(
     context: &Context<'_, H>,
     cluster: Cluster,
-    side: &Side,
+    side: &ClusterState,
     writes: impl Fn(&Node) -> Vec<Command>,
 ) -> Result<(), BridgeError> {
     let mirrors = side.store.nodes().filter(|node| node.is_mirror() && !side.has_live_member(&node.name.folded()));

@@ -1,7 +1,7 @@
 //! Transfers the ownership of keys, sessions, ACLs, config entries and queries from Consul to this cluster.
 
 use super::mirror::{Mirror, read_catalog};
-use super::plan::Side;
+use super::plan::ClusterState;
 use super::{BridgeError, Context, LOG};
 use crate::snapshot::{self, Snapshot, Target};
 use futures_util::future::join_all;
@@ -38,7 +38,10 @@ pub(super) fn blocker(machines: &Machines) -> Option<String> {
 
 /// A warning about programs that may go on using Consul. Where a machine runs both servers, a session does not show
 /// which of them its holder uses.
-pub(super) async fn warning<H: Host>(context: &Context<'_, H>, consul: &Side) -> Result<Option<String>, ConsulError> {
+pub(super) async fn warning<H: Host>(
+    context: &Context<'_, H>,
+    consul: &ClusterState,
+) -> Result<Option<String>, ConsulError> {
     let (sessions, _) = context.consul.list("session/list", 0).await?;
     let nodes = sessions.iter().filter_map(|session| session["Node"].as_str());
     let servers: BTreeSet<_> = nodes.filter(|node| consul.has_live_agent(&folded(node))).collect();
@@ -86,7 +89,7 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     let count = stage(*host, id, &store, By::Leader).await;
     let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
     // This brings the last external nodes, and finds an agent that has returned meanwhile.
-    Mirror::default().pass(context, &mut read_catalog(context, 0).await?.0).await?;
+    Mirror::default().reconcile(context, &mut read_catalog(context, 0).await?.0).await?;
     let blockers = context.state.findings().blockers.take().ok_or(BridgeError::Outdated)?;
     if !blockers.is_empty() {
         return Err(BridgeError::Blocked(blockers.join("; ")));
@@ -98,7 +101,7 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     for note in report.iter().flat_map(|report| &report.notes) {
         tracing::warn!(target: LOG, "{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
     }
-    context.step(BridgeCommand::Finish { id, count, delayed }).await
+    context.write_in_phase(BridgeCommand::Finish { id, count, delayed }).await
 }
 
 /// The keys that are in a lock delay in Consul. It has no API for them, but names them in its errors for a transaction

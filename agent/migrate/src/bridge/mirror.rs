@@ -1,7 +1,7 @@
 //! Reads both catalogs, and carries out the plan.
 
 use super::diff::request;
-use super::plan::{Action, Cluster, Member, Plan, Planner, Side};
+use super::plan::{Action, Cluster, ClusterState, Member, Plan, Planner};
 use super::{BridgeError, Context, RETRY_DELAY, finish};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::join;
@@ -27,7 +27,10 @@ const INTERVAL_MIN: Duration = Duration::from_millis(300);
 const CONCURRENCY: usize = 16;
 
 /// Consul's catalog, without its members, and its index.
-pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) -> Result<(Side, u64), ConsulError> {
+pub(super) async fn read_catalog<H: Host>(
+    context: &Context<'_, H>,
+    index: u64,
+) -> Result<(ClusterState, u64), ConsulError> {
     let (mut rows, index) = context.consul.list(DUMP, index).await?;
     let (store, errors) = context.consul.compute(|| convert(RowKind::Node, &mut rows));
     let name = |position: usize| folded(rows[position]["Node"].as_str().unwrap_or_default()).into();
@@ -36,7 +39,7 @@ pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) 
     if rows.is_empty() {
         Err(ConsulError::Malformed(DUMP.to_owned()))
     } else {
-        Ok((Side { store, unreadable, ..Side::default() }, index))
+        Ok((ClusterState { store, unreadable, ..ClusterState::default() }, index))
     }
 }
 
@@ -57,7 +60,9 @@ fn by_name(mut members: Vec<Member>) -> BTreeMap<Arc<str>, Member> {
     members.into_iter().map(|member| (folded(&member.name).into(), member)).collect()
 }
 
-pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<'_, H>) -> Result<Side, BridgeError> {
+pub(super) async fn read_lictor<H: Host>(
+    Context { host, bridge, .. }: &Context<'_, H>,
+) -> Result<ClusterState, BridgeError> {
     let view = current(*host, host.now() + TIMEOUT)
         .await
         .ok()
@@ -69,13 +74,13 @@ pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<
         is_alive: one.is_live(),
         is_server: one.is_server(),
     });
-    Ok(Side { store, members: by_name(members.collect()), ..Side::default() })
+    Ok(ClusterState { store, members: by_name(members.collect()), ..ClusterState::default() })
 }
 
 pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
     let mut mirror = Mirror::default();
     loop {
-        if let Err(error) = mirror.follow(context).await {
+        if let Err(error) = mirror.watch(context).await {
             context.state.findings().blockers = None;
             context.report("mirror", Err(error));
             sleep(context.host, RETRY_DELAY).await;
@@ -94,11 +99,11 @@ pub(super) struct Mirror {
 
 impl Mirror {
     /// Returns after a write to Consul, whose catalog must then be read anew.
-    async fn follow<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
+    async fn watch<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
         let host = context.host;
         let (mut consul, index) = read_catalog(context, 0).await?;
         let mut next = Box::pin(read_catalog(context, index));
-        while !self.pass(context, &mut consul).await? {
+        while !self.reconcile(context, &mut consul).await? {
             if let (Some(result), ()) =
                 join(unless(sleep(host, INTERVAL_MAX), &mut next), sleep(host, INTERVAL_MIN)).await
             {
@@ -111,17 +116,17 @@ impl Mirror {
     }
 
     /// One comparison. Returns whether it has written to Consul.
-    pub(super) async fn pass<H: Host>(
+    pub(super) async fn reconcile<H: Host>(
         &mut self,
         context: &Context<'_, H>,
-        consul: &mut Side,
+        consul: &mut ClusterState,
     ) -> Result<bool, BridgeError> {
-        let begun = context.host.now();
+        let started = context.host.now();
         consul.members = read_members(context).await?;
         let lictor = read_lictor(context).await?;
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
         let Plan { mut actions, machines, mut problems } =
-            context.consul.compute(|| self.planner.plan(consul, &lictor, begun, is_confirmed));
+            context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
         let former = std::mem::take(&mut self.accepted);
         actions.retain_mut(|(cluster, _, action)| {
             let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };
@@ -140,7 +145,7 @@ impl Mirror {
         context.report("mirror", Ok(problems));
         let mut findings = context.state.findings();
         findings.machines = Some(machines);
-        findings.compared = Some(begun);
+        findings.compared = Some(started);
         findings.blockers = Some(blockers);
         findings.warning = warning;
         Ok(!accepted.is_empty())

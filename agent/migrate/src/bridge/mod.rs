@@ -61,14 +61,14 @@ struct Context<'a, H> {
 pub async fn run<H: Host>(host: &H, state: &State) {
     let conditions = state.conditions();
     let Some(state) = state.bridge() else { return };
-    let duty = || {
+    let current_bridge = || {
         let view = host.view();
         let term = view.leading.then(|| (view.epoch, view.store.last_restore()));
         view.store.bridge().map(|bridge| (Arc::clone(bridge), term))
     };
     loop {
         let leadership = host.leadership();
-        let current = duty();
+        let current = current_bridge();
         let Some((consul, bridge, term)) =
             current.clone().and_then(|(bridge, term)| Some((Consul::of(host, &bridge)?, bridge, term)))
         else {
@@ -76,7 +76,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
             continue;
         };
         let changed = async {
-            while duty() == current {
+            while current_bridge() == current {
                 sleep(host, POLL_INTERVAL).await;
             }
         };
@@ -107,11 +107,11 @@ impl<H: Host> Context<'_, H> {
     }
 
     /// Replaces the problems of one task.
-    fn report(&self, part: &str, result: Result<Vec<String>, BridgeError>) {
+    fn report(&self, task: &str, result: Result<Vec<String>, BridgeError>) {
         let mut problems = result.unwrap_or_else(|error| vec![error.to_string()]);
         problems.truncate(PROBLEMS_MAX);
         let mut findings = self.state.findings();
-        findings.problems.insert(part.to_owned(), problems);
+        findings.problems.insert(task.to_owned(), problems);
         let detail = Some(findings.all_problems().join("; ")).filter(|detail| !detail.is_empty());
         self.conditions.set(
             Source::Bridge,
@@ -129,7 +129,7 @@ impl<H: Host> Context<'_, H> {
     }
 
     /// Writes a command of the bridge, which has no effect if the phase has changed meanwhile.
-    async fn step(&self, command: BridgeCommand) -> Result<(), BridgeError> {
+    async fn write_in_phase(&self, command: BridgeCommand) -> Result<(), BridgeError> {
         self.write(Command::Bridge(Some(self.bridge.index()), command)).await
     }
 }

@@ -35,14 +35,14 @@ pub(super) struct Member {
 
 /// One cluster, as it was read. Names are in lower case.
 #[derive(Clone, Default)]
-pub(super) struct Side {
+pub(super) struct ClusterState {
     pub(super) store: Store,
     pub(super) members: BTreeMap<Arc<str>, Member>,
     /// Nodes whose rows are not all understood, with the reason.
     pub(super) unreadable: BTreeMap<Arc<str>, String>,
 }
 
-impl Side {
+impl ClusterState {
     fn original(&self, name: &str) -> Option<&Arc<Node>> {
         self.store.node(name).filter(|node| !node.is_mirror())
     }
@@ -104,10 +104,16 @@ pub(super) struct Planner {
 }
 
 impl Planner {
-    pub(super) fn plan(&mut self, consul: &Side, lictor: &Side, now: Instant, is_confirmed: bool) -> Plan {
+    pub(super) fn plan(
+        &mut self,
+        consul: &ClusterState,
+        lictor: &ClusterState,
+        now: Instant,
+        is_confirmed: bool,
+    ) -> Plan {
         self.now = now;
         self.former_waits = std::mem::take(&mut self.waits);
-        let names = |side: &Side| {
+        let names = |side: &ClusterState| {
             Vec::from_iter(side.store.nodes().map(|node| node.name.folded()).chain(side.members.keys().cloned()))
         };
         let mut plan = Plan::default();
@@ -176,20 +182,20 @@ impl Planner {
     fn mirror(
         &mut self,
         name: &Arc<str>,
-        owner: &Side,
-        target: &Side,
+        owner: &ClusterState,
+        target: &ClusterState,
         cluster: Cluster,
     ) -> Result<Option<Action>, String> {
         // Its new agent has not registered yet.
         let Some(node) = owner.original(name) else { return Ok(self.orphan(name, target)) };
         // The catalog would rename that node.
-        let twin = node
+        let same_id = node
             .id
             .and_then(|id| target.store.node_by_id(id))
-            .filter(|twin| twin.name.folded() != *name && !twin.is_mirror());
-        match (twin, target.members.get(name)) {
-            (Some(twin), _) if !owner.is_server(name) => {
-                return Err(format!("{} has its ID on the other side", twin.name));
+            .filter(|same_id| same_id.name.folded() != *name && !same_id.is_mirror());
+        match (same_id, target.members.get(name)) {
+            (Some(same_id), _) if !owner.is_server(name) => {
+                return Err(format!("{} has its ID on the other side", same_id.name));
             }
             (_, Some(member)) if member.is_server => return Err("it is a server on the other side".to_owned()),
             (_, Some(member)) => return Ok(Some(Action::Prune(member.name.clone()))),
@@ -199,13 +205,13 @@ impl Planner {
             return Ok(None);
         }
         // A server has the ID of the one whose files it was given.
-        let node = &Node { id: node.id.filter(|_| twin.is_none()), ..Node::clone(node) };
+        let node = &Node { id: node.id.filter(|_| same_id.is_none()), ..Node::clone(node) };
         let writes = Rows::mirror(&owner.store, node, owner.has_live_member(name)).writes(&target.store, cluster);
         Ok((!writes.is_empty()).then_some(Action::Write(writes)))
     }
 
     /// A node that no side has registered.
-    fn orphan(&mut self, name: &Arc<str>, side: &Side) -> Option<Action> {
+    fn orphan(&mut self, name: &Arc<str>, side: &ClusterState) -> Option<Action> {
         // Its own cluster looks after the node of an agent.
         let node = side.store.node(name).filter(|_| side.store.check(name, SERF_HEALTH).is_none())?;
         let removal = Command::Deregister(Deregister::Node(NodeName::clone(&node.name)));

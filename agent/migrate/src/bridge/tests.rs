@@ -1,5 +1,5 @@
 use super::diff::register;
-use super::plan::{Action, Cluster, Member, Planner, Side};
+use super::plan::{Action, Cluster, ClusterState, Member, Planner};
 use lictor_base::time::Instant;
 use lictor_catalog::bridge::MIRROR;
 use lictor_catalog::model::SERF_HEALTH;
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 #[derive(Default)]
 struct Fleet {
-    consul: Side,
-    lictor: Side,
+    consul: ClusterState,
+    lictor: ClusterState,
     planner: Planner,
     now: Instant,
     is_confirmed: bool,
@@ -17,7 +17,7 @@ struct Fleet {
     problems: Vec<String>,
 }
 
-impl Side {
+impl ClusterState {
     fn apply(&mut self, command: Command) {
         self.store.apply(Index(self.store.index().0 + 1), &Entry { time_ms: 0, id: 0, command });
     }

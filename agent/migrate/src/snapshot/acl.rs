@@ -1,6 +1,6 @@
 //! Policies, roles, tokens, auth methods and binding rules. They come in no order of dependence, and link by ID.
 
-use super::state::{BadRow, State, indexes, uuid};
+use super::state::{RowError, State, indexes, uuid};
 use crate::report::Reason;
 use lictor_api::acl::rules::Rules;
 use lictor_api::acl::{check_method, digest};
@@ -30,7 +30,7 @@ const OTHER_DATACENTER: Reason = Reason::changed(
 );
 
 /// Of all indexes that Consul records, only this one cannot be derived from the rows.
-pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     if row.string("Key")? == "acl-token-bootstrap" {
         let index = row.number("Value", u64::MAX)?.unwrap_or_default();
@@ -39,7 +39,7 @@ pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), B
     Ok(())
 }
 
-pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let id = uuid(&row, "ID")?;
     let name = row.string("Name")?;
@@ -57,7 +57,7 @@ pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), BadRow> {
     Ok(())
 }
 
-pub(super) fn role(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn role(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let (create_index, modify_index) = indexes(&row)?;
     let role = AclRole {
@@ -72,15 +72,15 @@ pub(super) fn role(state: &mut State, record: &Value) -> Result<(), BadRow> {
     Ok(())
 }
 
-pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn token(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let secret = row.string("SecretID")?;
     let creation = row.string("CreateTime")?;
     let expiry = row.string("ExpirationTime")?;
     if secret.is_empty() {
-        return Err(BadRow::Invalid("SecretID"));
+        return Err(RowError::Invalid("SecretID"));
     }
-    let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(BadRow::Invalid("ExpirationTime")));
+    let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(RowError::Invalid("ExpirationTime")));
     let (create_index, modify_index) = indexes(&row)?;
     let accessor = row.string("AccessorID")?;
     let secret_digest = digest(&secret);
@@ -108,8 +108,8 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     Ok(())
 }
 
-fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, BadRow> {
-    let links = |name| row.objects(name)?.iter().map(|link| uuid(link, "ID")).collect::<Result<Vec<_>, BadRow>>();
+fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, RowError> {
+    let links = |name| row.objects(name)?.iter().map(|link| uuid(link, "ID")).collect::<Result<Vec<_>, RowError>>();
     let mut grants = Grants { policies: links("Policies")?, roles: links("Roles")?, ..Grants::default() };
     for identity in row.objects("ServiceIdentities")? {
         let service = identity.string("ServiceName")?;
@@ -134,11 +134,11 @@ fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, BadRow> {
 }
 
 /// The one variable that templates take.
-fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, BadRow> {
+fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, RowError> {
     Ok(row.object(field)?.map(|variables| variables.string("Name")).transpose()?)
 }
 
-pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let name = row.string("Name")?;
     let kind = row.string("Type")?;
@@ -163,7 +163,7 @@ pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRo
     Ok(())
 }
 
-pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let (create_index, modify_index) = indexes(&row)?;
     state.binding_rules.push(BindingRule {

@@ -1,6 +1,6 @@
 //! The CA of the service mesh, which Consul stores in three tables: roots, their keys, and settings.
 
-use super::state::{BadRow, State, indexes, uuid};
+use super::state::{RowError, State, indexes, uuid};
 use crate::report::Reason;
 use lictor_api::ca::authority::{self, ImportError, der};
 use lictor_api::http::wire::read_rfc3339;
@@ -45,7 +45,7 @@ struct Config {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unusable {
+enum UnusableRootError {
     #[error("its key is held by the provider {0:?}")]
     Provider(String),
     #[error("the snapshot lacks its key or its settings")]
@@ -55,7 +55,7 @@ enum Unusable {
 }
 
 impl Authorities {
-    pub(super) fn root(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    pub(super) fn root(state: &mut State, record: &Value) -> Result<(), RowError> {
         let row = Object::of(record)?;
         let root = Root {
             certificate: certificate(&row)?,
@@ -71,13 +71,13 @@ impl Authorities {
         Ok(())
     }
 
-    pub(super) fn provider_state(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    pub(super) fn provider_state(state: &mut State, record: &Value) -> Result<(), RowError> {
         let row = Object::of(record)?;
         state.authorities.keys.insert(certificate(&row)?, row.string("PrivateKey")?.into());
         Ok(())
     }
 
-    pub(super) fn config(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    pub(super) fn config(state: &mut State, record: &Value) -> Result<(), RowError> {
         let row = Object::of(record)?;
         let settings = Object::of(&record["Config"])?;
         let default = Signing::default();
@@ -128,18 +128,22 @@ impl Root {
     }
 }
 
-fn assemble(root: &Root, keys: &BTreeMap<String, Secret>, config: Option<Config>) -> Result<Authority, Unusable> {
-    let Config { provider, trust_domain, signing, modify_index } = config.ok_or(Unusable::Incomplete)?;
+fn assemble(
+    root: &Root,
+    keys: &BTreeMap<String, Secret>,
+    config: Option<Config>,
+) -> Result<Authority, UnusableRootError> {
+    let Config { provider, trust_domain, signing, modify_index } = config.ok_or(UnusableRootError::Incomplete)?;
     if provider != "consul" {
-        return Err(Unusable::Provider(provider));
+        return Err(UnusableRootError::Provider(provider));
     }
-    let key = keys.get(&root.certificate).ok_or(Unusable::Incomplete)?;
+    let key = keys.get(&root.certificate).ok_or(UnusableRootError::Incomplete)?;
     let authority = authority::import(trust_domain, &root.certificate, key.reveal())?;
     let serial = root.serial;
     let create_index = root.create_index;
     Ok(Authority { serial, signing, create_index, modify_index: modify_index.max(create_index), ..authority })
 }
 
-fn certificate(row: &Object<'_>) -> Result<String, BadRow> {
+fn certificate(row: &Object<'_>) -> Result<String, RowError> {
     Ok(row.string("RootCert")?.trim().to_owned())
 }

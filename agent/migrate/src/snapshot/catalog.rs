@@ -1,6 +1,6 @@
 //! Nodes, services, checks, keys, sessions and prepared queries.
 
-use super::state::{BadRow, KeyRecord, State, indexes, uuid};
+use super::state::{KeyRecord, RowError, State, indexes, uuid};
 use crate::SERVERS_SERVICE;
 use crate::repair::read_service;
 use crate::report::Reason;
@@ -23,7 +23,7 @@ const PEER_FAILOVERS: Reason =
     Reason::changed("prepared queries that fail over to peers", "lictor has no cluster peering");
 
 /// A node, and perhaps one of its services or checks.
-pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let name = row.string("Node")?;
     let peer = row.string("PeerName")?;
@@ -41,7 +41,7 @@ pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadR
     row.object("Check")?.map_or(Ok(()), |row| check(state, &name, &row))
 }
 
-fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
+fn node(state: &mut State, row: &Object<'_>) -> Result<(), RowError> {
     let (create_index, modify_index) = match indexes(row)? {
         (Index(0), _) => (state.last_index, state.last_index),
         indexes => indexes,
@@ -59,7 +59,7 @@ fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
     Ok(())
 }
 
-fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), BadRow> {
+fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), RowError> {
     let mut service = read_service(row)?;
     // Clients would be sent to the servers of the old cluster.
     if *service.id == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
@@ -109,11 +109,11 @@ pub(crate) fn without_zeros(value: &Value) -> Option<Value> {
     (!is_zero).then_some(pruned)
 }
 
-fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), BadRow> {
+fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), RowError> {
     let mut check = Check { kind: row.string("Type")?, ..registration::read_check(row)? };
     if !check.service_id.is_empty() {
         let Some(service) = state.import.store().service(node, &check.service_id) else {
-            return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(BadRow::Invalid("ServiceID")) };
+            return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(RowError::Invalid("ServiceID")) };
         };
         check.service_name = service.name.clone();
         check.service_tags = service.tags.clone();
@@ -124,8 +124,8 @@ fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), Bad
 }
 
 /// A coordinate that does not fit is dropped: its agent computes a new one.
-pub(super) fn coordinates(state: &mut State, record: &Value) -> Result<(), BadRow> {
-    for update in record.as_array().ok_or(BadRow::Invalid("the list"))? {
+pub(super) fn coordinates(state: &mut State, record: &Value) -> Result<(), RowError> {
+    for update in record.as_array().ok_or(RowError::Invalid("the list"))? {
         let node = update["Node"].as_str().and_then(|name| state.import.store().node(name));
         if let Some((node, coordinate)) = node.zip(coordinate(&update["Coord"])) {
             let row = NodeCoordinate { node: node.name.clone(), coordinate };
@@ -160,7 +160,7 @@ pub(super) fn key(state: &mut State, record: &KeyRecord) {
     state.import.insert(ImportRow::Key(entry.into()));
 }
 
-pub(super) fn session(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn session(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let ids = |name| row.strings(name).map(|ids| ids.into_iter().map(CheckId::from));
     let mut service_checks = Vec::new();
@@ -172,7 +172,7 @@ pub(super) fn session(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let session = Session {
         id: uuid(&row, "ID")?,
         name: row.string("Name")?,
-        node: state.import.store().node(&row.string("Node")?).ok_or(BadRow::Invalid("Node"))?.name.clone(),
+        node: state.import.store().node(&row.string("Node")?).ok_or(RowError::Invalid("Node"))?.name.clone(),
         node_checks: ids("NodeChecks")?.collect(),
         service_checks,
         lock_delay: row.duration("LockDelay")?.unwrap_or_default(),
@@ -188,11 +188,11 @@ pub(super) fn session(state: &mut State, record: &Value) -> Result<(), BadRow> {
     Ok(())
 }
 
-fn ttl(row: &Object<'_>) -> Result<Ttl, BadRow> {
+fn ttl(row: &Object<'_>) -> Result<Ttl, RowError> {
     Ok(Ttl { span: row.duration("TTL")?.unwrap_or_default(), text: row.string("TTL")? })
 }
 
-pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let name = row.string("Name")?;
     if record["Service"]["Peer"].as_str().is_some_and(|peer| !peer.is_empty()) {
@@ -213,7 +213,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ba
         create_index,
         modify_index,
     };
-    query.rendered(&query.name).map_err(BadRow::Template)?;
+    query.rendered(&query.name).map_err(RowError::Template)?;
     if query.service.failover.targets.iter().any(|target| !target.peer.is_empty()) {
         state.report.add(PEER_FAILOVERS, &query.name);
     }
@@ -221,7 +221,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ba
     Ok(())
 }
 
-pub(super) fn autopilot(state: &mut State, record: &Value) -> Result<(), BadRow> {
+pub(super) fn autopilot(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let (create_index, modify_index) = indexes(&row)?;
     state.import.insert(ImportRow::Autopilot(Autopilot { create_index, modify_index, ..autopilot::settings(&row)? }));

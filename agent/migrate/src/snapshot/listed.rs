@@ -1,7 +1,7 @@
 //! Rows of Consul's HTTP API. They have the fields of its snapshot's records, and are converted in the same way.
 
 use super::mesh::{self, LegacyIntentions};
-use super::state::{BadRow, State};
+use super::state::{RowError, State};
 use super::{acl, catalog};
 use crate::repair::{cause, repair};
 use lictor_catalog::Store;
@@ -41,7 +41,7 @@ pub(crate) fn convert(kind: RowKind, rows: &mut [Value]) -> (Store, Vec<(usize, 
 }
 
 /// Takes the services and checks out of the row.
-fn node(state: &mut State, row: &mut Value) -> Result<(), BadRow> {
+fn node(state: &mut State, row: &mut Value) -> Result<(), RowError> {
     let [id, name, address, tagged, meta] =
         ["ID", "Node", "Address", "TaggedAddresses", "Meta"].map(|field| row[field].clone());
     let node = json!({"ID": id, "Node": name, "Address": address, "TaggedAddresses": tagged, "NodeMeta": meta});
@@ -51,7 +51,7 @@ fn node(state: &mut State, row: &mut Value) -> Result<(), BadRow> {
     catalog::registration(state, &node)?;
     for (list, field) in [("Services", "Service"), ("Checks", "Check")] {
         let items =
-            row.get_mut(list).filter(|items| items.is_array() || items.is_null()).ok_or(BadRow::Invalid(list))?;
+            row.get_mut(list).filter(|items| items.is_array() || items.is_null()).ok_or(RowError::Invalid(list))?;
         for item in items.as_array_mut().into_iter().flatten() {
             let mut record = json!({"Node": name});
             record[field] = item.take();

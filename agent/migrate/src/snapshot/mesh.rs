@@ -1,7 +1,7 @@
 //! Config entries, the intentions of releases before 1.9, and virtual addresses.
 
 use super::record::{self, Raw};
-use super::state::{BadRow, State, StateError, check_tenant, indexes};
+use super::state::{RowError, State, StateError, check_tenant, indexes};
 use crate::report::Reason;
 use lictor_api::http::mesh::support;
 use lictor_base::json::Object;
@@ -93,7 +93,7 @@ pub(super) fn config_entry(state: &mut State, mut bytes: &[u8]) -> Result<(), St
     Ok(())
 }
 
-fn entry_json(kind: Kind, mut request: &[u8]) -> Result<Value, BadRow> {
+fn entry_json(kind: Kind, mut request: &[u8]) -> Result<Value, RowError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Encoded {
@@ -103,17 +103,17 @@ fn entry_json(kind: Kind, mut request: &[u8]) -> Result<Value, BadRow> {
         Kind::ProxyDefaults => record::json(&mut record::typed::<Encoded>(&mut request)?.entry.0.as_slice())?,
         _ => record::json(&mut request)?.get_mut("Entry").map(Value::take).unwrap_or_default(),
     };
-    entry.as_object_mut().ok_or(BadRow::Invalid("Entry"))?.insert("Kind".to_owned(), kind.as_str().into());
+    entry.as_object_mut().ok_or(RowError::Invalid("Entry"))?.insert("Kind".to_owned(), kind.as_str().into());
     Ok(entry)
 }
 
-pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
+pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), RowError> {
     let (entry, unknown) = ConfigEntry::decode_known(value)?;
     let is_default = |value: &Value| value == "default" || super::catalog::without_zeros(value).is_none();
     for setting in unknown.iter().filter(|key| !BOOKKEEPING.contains(&&*key.path) && !is_default(key.value)) {
         // Without the setting, a source could match more clients.
         if entry.kind() == Kind::ServiceIntentions {
-            return Err(BadRow::Unsupported(setting.path.clone()));
+            return Err(RowError::Unsupported(setting.path.clone()));
         }
         state.report.add(UNKNOWN_SETTINGS, format_args!("{entry:?}: {}", setting.path));
     }
@@ -150,11 +150,11 @@ fn skip_broken(state: &mut State, kind: Kind) -> bool {
 }
 
 impl LegacyIntentions {
-    pub(super) fn add(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    pub(super) fn add(state: &mut State, record: &Value) -> Result<(), RowError> {
         let row = Object::of(record)?;
         for namespace in ["SourceNS", "DestinationNS"] {
             if !matches!(row.string(namespace)?.as_str(), "" | "default" | "*") {
-                return Err(BadRow::Unsupported(namespace.to_owned()));
+                return Err(RowError::Unsupported(namespace.to_owned()));
             }
         }
         let (create_index, modify_index) = indexes(&row)?;

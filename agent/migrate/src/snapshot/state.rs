@@ -51,7 +51,7 @@ pub enum StateError {
 
 /// Why a row is not imported.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BadRow {
+pub(super) enum RowError {
     #[error(transparent)]
     Field(#[from] BadField),
     #[error(transparent)]
@@ -72,11 +72,11 @@ pub(super) enum BadRow {
 
 /// What is done with the records of a type.
 #[derive(Clone, Copy)]
-enum Handling {
+enum RecordHandler {
     /// A row that is skipped if it is invalid.
-    Row(fn(&mut State, &Value) -> Result<(), BadRow>),
+    Row(fn(&mut State, &Value) -> Result<(), RowError>),
     /// A row that may deny access, so the snapshot is refused if it is invalid.
-    Guard(fn(&mut State, &Value) -> Result<(), BadRow>),
+    Guard(fn(&mut State, &Value) -> Result<(), RowError>),
     Key,
     Tombstone,
     ConfigEntry,
@@ -87,34 +87,34 @@ enum Handling {
 }
 
 /// The types of the community edition, with the names that Consul shows.
-const TYPES: &[(u8, &str, Handling)] = &[
-    (0, "Register", Handling::Row(catalog::registration)),
-    (2, "KVS", Handling::Key),
-    (3, "Session", Handling::Row(catalog::session)),
-    (5, "Tombstone", Handling::Tombstone),
-    (6, "CoordinateBatchUpdate", Handling::Row(catalog::coordinates)),
-    (7, "PreparedQuery", Handling::Row(catalog::prepared_query)),
-    (9, "Autopilot", Handling::Row(catalog::autopilot)),
-    (12, "Intention", Handling::Guard(LegacyIntentions::add)),
-    (13, "ConnectCA", Handling::Row(Authorities::root)),
-    (14, "ConnectCAProviderState", Handling::Row(Authorities::provider_state)),
-    (15, "ConnectCAConfig", Handling::Row(Authorities::config)),
-    (16, "Index", Handling::Guard(acl::bootstrap_index)),
-    (17, "ACLToken", Handling::Row(acl::token)),
-    (19, "ACLPolicy", Handling::Guard(acl::policy)),
-    (22, "ConfigEntry", Handling::ConfigEntry),
-    (23, "ACLRole", Handling::Guard(acl::role)),
-    (25, "ACLBindingRule", Handling::Guard(acl::binding_rule)),
-    (27, "ACLAuthMethod", Handling::Row(acl::auth_method)),
-    (29, "ChunkingState", Handling::Ignore),
-    (30, "FederationState", Handling::Ignore),
-    (31, "SystemMetadata", Handling::Ignore),
-    (32, "ServiceVirtualIP", Handling::VirtualAddress),
-    (33, "FreeVirtualIP", Handling::Ignore),
-    (35, "Peering", Handling::Skip(PEERINGS)),
-    (38, "PeeringTrustBundle", Handling::Ignore),
-    (40, "PeeringSecret", Handling::Ignore),
-    (42, "Resource", Handling::Ignore),
+const TYPES: &[(u8, &str, RecordHandler)] = &[
+    (0, "Register", RecordHandler::Row(catalog::registration)),
+    (2, "KVS", RecordHandler::Key),
+    (3, "Session", RecordHandler::Row(catalog::session)),
+    (5, "Tombstone", RecordHandler::Tombstone),
+    (6, "CoordinateBatchUpdate", RecordHandler::Row(catalog::coordinates)),
+    (7, "PreparedQuery", RecordHandler::Row(catalog::prepared_query)),
+    (9, "Autopilot", RecordHandler::Row(catalog::autopilot)),
+    (12, "Intention", RecordHandler::Guard(LegacyIntentions::add)),
+    (13, "ConnectCA", RecordHandler::Row(Authorities::root)),
+    (14, "ConnectCAProviderState", RecordHandler::Row(Authorities::provider_state)),
+    (15, "ConnectCAConfig", RecordHandler::Row(Authorities::config)),
+    (16, "Index", RecordHandler::Guard(acl::bootstrap_index)),
+    (17, "ACLToken", RecordHandler::Row(acl::token)),
+    (19, "ACLPolicy", RecordHandler::Guard(acl::policy)),
+    (22, "ConfigEntry", RecordHandler::ConfigEntry),
+    (23, "ACLRole", RecordHandler::Guard(acl::role)),
+    (25, "ACLBindingRule", RecordHandler::Guard(acl::binding_rule)),
+    (27, "ACLAuthMethod", RecordHandler::Row(acl::auth_method)),
+    (29, "ChunkingState", RecordHandler::Ignore),
+    (30, "FederationState", RecordHandler::Ignore),
+    (31, "SystemMetadata", RecordHandler::Ignore),
+    (32, "ServiceVirtualIP", RecordHandler::VirtualAddress),
+    (33, "FreeVirtualIP", RecordHandler::Ignore),
+    (35, "Peering", RecordHandler::Skip(PEERINGS)),
+    (38, "PeeringTrustBundle", RecordHandler::Ignore),
+    (40, "PeeringSecret", RecordHandler::Ignore),
+    (42, "Resource", RecordHandler::Ignore),
 ];
 
 /// The records that were read so far.
@@ -175,9 +175,9 @@ impl State {
             if input.read(&mut number)? == 0 {
                 return Ok(state);
             }
-            let &(number, name, handling) =
+            let &(number, name, handler) =
                 TYPES.iter().find(|(known, ..)| *known == number[0]).ok_or(StateError::Type(number[0]))?;
-            state.record(&mut input, name, handling, offset)?;
+            state.record(&mut input, name, handler, offset)?;
             let bytes = RECORD_MAX - input.limit();
             let count = state.census.entry(number).or_insert(Count { name, records: 0, bytes: 0 });
             count.records += 1;
@@ -190,13 +190,13 @@ impl State {
         &mut self,
         input: &mut dyn Read,
         name: &'static str,
-        handling: Handling,
+        handler: RecordHandler,
         offset: u64,
     ) -> Result<(), StateError> {
-        let undecoded = |cause| StateError::Record { name, offset, cause };
-        match handling {
-            Handling::Row(import) | Handling::Guard(import) => {
-                let mut value = record::json(input).map_err(undecoded)?;
+        let decode_error = |cause| StateError::Record { name, offset, cause };
+        match handler {
+            RecordHandler::Row(import) | RecordHandler::Guard(import) => {
+                let mut value = record::json(input).map_err(decode_error)?;
                 let repaired = repair(&mut value);
                 if !repaired.is_empty() {
                     self.report.add(REPAIRED, format_args!("{}: {}", describe(name, &value), repaired.join(", ")));
@@ -205,33 +205,35 @@ impl State {
                 for part in row {
                     check_tenant(part["Namespace"].as_str(), part["Partition"].as_str())?;
                 }
-                match (import(self, &value), handling) {
+                match (import(self, &value), handler) {
                     (Ok(()), _) => {}
-                    (Err(bad), Handling::Guard(_)) => {
-                        return Err(StateError::Acl(describe(name, &value), bad.to_string()));
+                    (Err(error), RecordHandler::Guard(_)) => {
+                        return Err(StateError::Acl(describe(name, &value), error.to_string()));
                     }
-                    (Err(bad), _) => {
-                        self.report.add(UNREADABLE, format_args!("{}: {}", describe(name, &value), cause(&bad)))
+                    (Err(error), _) => {
+                        self.report.add(UNREADABLE, format_args!("{}: {}", describe(name, &value), cause(&error)))
                     }
                 }
             }
-            Handling::Key => {
-                let record: KeyRecord = record::typed(input).map_err(undecoded)?;
+            RecordHandler::Key => {
+                let record: KeyRecord = record::typed(input).map_err(decode_error)?;
                 check_tenant(Some(&record.namespace.lossy()), Some(&record.partition.lossy()))?;
                 catalog::key(self, &record);
             }
-            Handling::Tombstone => {
-                let KeyRecord { key, modify_index, .. } = record::typed(input).map_err(undecoded)?;
+            RecordHandler::Tombstone => {
+                let KeyRecord { key, modify_index, .. } = record::typed(input).map_err(decode_error)?;
                 self.import.insert(ImportRow::Tombstone(key.lossy().into(), Index(modify_index)));
             }
-            Handling::ConfigEntry => mesh::config_entry(self, &record::typed::<Raw>(input).map_err(undecoded)?.0)?,
-            Handling::VirtualAddress => mesh::virtual_address(self, &record::typed(input).map_err(undecoded)?),
-            Handling::Skip(reason) => {
-                record::typed::<IgnoredAny>(input).map_err(undecoded)?;
+            RecordHandler::ConfigEntry => {
+                mesh::config_entry(self, &record::typed::<Raw>(input).map_err(decode_error)?.0)?
+            }
+            RecordHandler::VirtualAddress => mesh::virtual_address(self, &record::typed(input).map_err(decode_error)?),
+            RecordHandler::Skip(reason) => {
+                record::typed::<IgnoredAny>(input).map_err(decode_error)?;
                 self.report.add(reason, "");
             }
-            Handling::Ignore => {
-                record::typed::<IgnoredAny>(input).map_err(undecoded)?;
+            RecordHandler::Ignore => {
+                record::typed::<IgnoredAny>(input).map_err(decode_error)?;
             }
         }
         Ok(())
@@ -281,6 +283,6 @@ pub(super) fn indexes(row: &Object<'_>) -> Result<(Index, Index), BadField> {
 }
 
 /// A field that holds a UUID.
-pub(super) fn uuid(row: &Object<'_>, name: &'static str) -> Result<uuid::Uuid, BadRow> {
-    row.string(name)?.parse().or(Err(BadRow::Invalid(name)))
+pub(super) fn uuid(row: &Object<'_>, name: &'static str) -> Result<uuid::Uuid, RowError> {
+    row.string(name)?.parse().or(Err(RowError::Invalid(name)))
 }

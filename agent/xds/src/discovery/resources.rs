@@ -68,9 +68,10 @@ pub struct Endpoints {
 
 impl Endpoints {
     /// The endpoints that DNS would list for a token with these permissions.
-    pub fn of(target: &Target, instances: &[Instance], settings: &Settings, may: &dyn Authorizer) -> Self {
-        let visible =
-            instances.iter().filter(|one| may.service_read(&one.service.name) && may.node_read(&one.node.name));
+    pub fn of(target: &Target, instances: &[Instance], settings: &Settings, permissions: &dyn Authorizer) -> Self {
+        let visible = instances
+            .iter()
+            .filter(|one| permissions.service_read(&one.service.name) && permissions.node_read(&one.node.name));
         let selected = target.select(visible.cloned(), settings);
         let count = selected.len();
         let mut usable: Vec<_> =

@@ -141,7 +141,7 @@ impl Session {
             due.sent = Some(nonce);
             due.rejection = None;
             (Kind::Endpoints, due.content.take().into_iter().collect())
-        } else if let Some(all) = whole(&mut self.clusters, nonce, resources::cluster) {
+        } else if let Some(all) = all_if_due(&mut self.clusters, nonce, resources::cluster) {
             (Kind::Cluster, all)
         } else {
             let is_known = |name: &String| self.endpoints.get(name).is_some_and(|one| one.digest.is_some());
@@ -149,7 +149,7 @@ impl Session {
                 return None;
             }
             let is_closed = |name: &str| self.endpoints.get(name).is_some_and(|one| one.closes_listener);
-            (Kind::Listener, whole(&mut self.listeners, nonce, |name| resources::listener(name, is_closed(name)))?)
+            (Kind::Listener, all_if_due(&mut self.listeners, nonce, |name| resources::listener(name, is_closed(name)))?)
         };
         self.nonce = nonce;
         let type_url = format!("{TYPE_PREFIX}{}", kind.name());
@@ -169,7 +169,7 @@ impl Session {
 }
 
 /// All resources, if any is due: a client deletes the listeners and clusters that a response omits.
-fn whole(subscriptions: &mut Subscriptions, nonce: u64, resource: impl Fn(&str) -> Any) -> Option<Vec<Any>> {
+fn all_if_due(subscriptions: &mut Subscriptions, nonce: u64, resource: impl Fn(&str) -> Any) -> Option<Vec<Any>> {
     if subscriptions.values().all(|one| one.sent.is_some()) {
         return None;
     }

@@ -2,12 +2,12 @@
 
 mod json;
 
-use crate::ext_authz::InvalidExtension;
+use crate::ext_authz::ExtensionError;
 use crate::generator::Generator;
 use crate::proto::Named;
 use crate::proto::cluster::Cluster;
 use crate::proto::listener::{Filter, FilterChain, HttpConnectionManager, Listener};
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use bytes::Bytes;
 use lictor_catalog::mesh::{is_http, or};
 use lictor_mesh::{EXT_AUTHZ, Inbound, Leaf, Outbound};
@@ -32,7 +32,7 @@ pub(crate) enum OverrideError {
     #[error("an unsupported extension denies this proxy's traffic")]
     Denied,
     #[error("{EXT_AUTHZ} is invalid: {0}")]
-    Extension(#[from] InvalidExtension),
+    Extension(#[from] ExtensionError),
 }
 
 pub(crate) fn tracing(text: &str) -> Result<Bytes, OverrideError> {
@@ -76,13 +76,13 @@ impl Generator<'_> {
         }
     }
 
-    fn add_override(&mut self, kind: Kind, message: &DynamicMessage) -> Result<&mut Encoded, OverrideError> {
+    fn add_override(&mut self, kind: Kind, message: &DynamicMessage) -> Result<&mut EncodedResource, OverrideError> {
         let name = Some(string(message, "name"))
             .filter(|name| !name.is_empty() && !self.resources.all(kind).contains_key(name));
         let encoded = self.add(
             kind,
             &name.ok_or(OverrideError::Missing("a name of its own"))?,
-            Encoded::raw(kind.name(), message.encode_to_vec()),
+            EncodedResource::raw(kind.name(), message.encode_to_vec()),
         );
         encoded.origin = "an envoy_*_json setting of the proxy".to_owned();
         encoded.restricts = true;
@@ -94,7 +94,7 @@ impl Generator<'_> {
         &mut self,
         text: &str,
         inbound: Option<&Inbound>,
-    ) -> Result<&mut Encoded, OverrideError> {
+    ) -> Result<&mut EncodedResource, OverrideError> {
         let mut listener = self.parse_override(Listener::NAME, text)?;
         let mut count = 0;
         for field in ["filter_chains", "default_filter_chain"] {
@@ -117,7 +117,9 @@ impl Generator<'_> {
         // A placeholder for the author's filters, before which the others are inserted.
         let mut filters = vec![Filter::default()];
         match inbound {
-            Some(inbound) => self.guard_inbound(&mut filters, "public_listener", manager.is_some(), inbound),
+            Some(inbound) => {
+                self.add_inbound_authorization(&mut filters, "public_listener", manager.is_some(), inbound)
+            }
             None => self.add_authorization(&mut filters, "outbound", manager.is_some())?,
         }
         filters.pop();

@@ -10,7 +10,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
-use crate::generator::given;
+use crate::generator::non_default;
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::DeltaDiscoveryResponse;
 use crate::request::{BadRequest, Request, frame};
@@ -74,7 +74,7 @@ impl Session {
 
     /// The response that removes those listeners, if it has any. It has only names that the proxy has sent.
     pub fn close_to_clients(&mut self) -> Option<Bytes> {
-        let removed_resources = given(self.subscriptions[Kind::Listener as usize].with_intentions())?;
+        let removed_resources = non_default(self.subscriptions[Kind::Listener as usize].with_intentions())?;
         Some(frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() })))
     }
 

@@ -7,7 +7,7 @@ use super::tests::request;
 use super::*;
 use crate::proto::discovery::{DeltaDiscoveryRequest, Resource, Status};
 use crate::proto::route::{RouteConfiguration, VirtualHost};
-use crate::resources::{Encoded, Variant};
+use crate::resources::{EncodedResource, Variant};
 use lictor_base::rng::Rng;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,10 +25,14 @@ fn configuration(rng: &mut Rng) -> Resources {
             ..Default::default()
         });
         if rng.below(4) > 0 {
-            let encoded = resources.add(parent, name, Encoded::new(&own));
+            let encoded = resources.add(parent, name, EncodedResource::new(&own));
             encoded.children = vec![name.to_owned()];
             encoded.restricts = parent == Kind::Listener;
-            resources.add(parent.child().unwrap(), name, Encoded::with_parts(&child, SERVICES.into_iter().zip(parts)));
+            resources.add(
+                parent.child().unwrap(),
+                name,
+                EncodedResource::with_parts(&child, SERVICES.into_iter().zip(parts)),
+            );
         }
     }
     resources

@@ -6,7 +6,7 @@
 use super::Rejection;
 use crate::proto::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use crate::request::BadRequest;
-use crate::resources::{Encoded, Kind, Variant, enforces_intentions};
+use crate::resources::{EncodedResource, Kind, Variant, enforces_intentions};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the memory of a stream, together with [`NAME_MAX`].
@@ -17,7 +17,7 @@ const RETRY_TICKS_MAX: u32 = 8;
 /// The version of a resource that must be sent or removed, whatever the proxy has.
 const UNKNOWN: String = String::new();
 
-type Current = BTreeMap<String, Encoded>;
+type Current = BTreeMap<String, EncodedResource>;
 
 /// Which differences may be sent now.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ struct InFlight {
 
 /// A resource that was in a rejected response, and has not been accepted whole since.
 #[derive(Default)]
-struct Suspect {
+struct RejectedResource {
     /// The version of the complete resource.
     version: String,
     /// The number of the variant to send.
@@ -53,14 +53,14 @@ pub(super) struct Subscription {
     is_started: bool,
     is_wildcard: bool,
     /// Envoy waits for a first response to a wildcard, even an empty one.
-    is_answered: bool,
+    has_responded: bool,
     names: BTreeSet<String>,
     /// The version that was last sent of each resource.
     versions: BTreeMap<String, String>,
     /// What the proxy has from an earlier stream, and does not wait for.
     inherited: BTreeSet<String>,
     in_flight: Option<InFlight>,
-    suspects: BTreeMap<String, Suspect>,
+    rejected: BTreeMap<String, RejectedResource>,
 }
 
 impl Subscription {
@@ -82,16 +82,16 @@ impl Subscription {
     }
 
     /// Whether the proxy is sent this version, and has not rejected it.
-    pub(super) fn is_delivered(&self, name: &str, encoded: &Encoded) -> bool {
-        self.wants(name) && !self.suspects.contains_key(name) && !self.keeps_inherited(name, encoded)
+    pub(super) fn is_delivered(&self, name: &str, encoded: &EncodedResource) -> bool {
+        self.wants(name) && !self.rejected.contains_key(name) && !self.keeps_inherited(name, encoded)
     }
 
-    fn keeps_inherited(&self, name: &str, encoded: &Encoded) -> bool {
+    fn keeps_inherited(&self, name: &str, encoded: &EncodedResource) -> bool {
         encoded.is_provisional && self.inherited.contains(name)
     }
 
     pub(super) fn rejections(&self) -> impl Iterator<Item = &Rejection> {
-        self.suspects.values().filter_map(|suspect| Some(&suspect.rejection.as_ref()?.0))
+        self.rejected.values().filter_map(|candidate| Some(&candidate.rejection.as_ref()?.0))
     }
 
     pub(super) fn with_intentions(&self) -> Vec<String> {
@@ -106,8 +106,8 @@ impl Subscription {
         self.inherited.remove(name);
         if self.wants(name) {
             self.versions.insert(name.to_owned(), UNKNOWN);
-            if let Some(suspect) = self.suspects.get_mut(name) {
-                suspect.variant = 0;
+            if let Some(candidate) = self.rejected.get_mut(name) {
+                candidate.variant = 0;
             }
         }
     }
@@ -121,7 +121,7 @@ impl Subscription {
             self.is_wildcard &= name != "*";
             self.names.remove(&name);
             self.versions.remove(&name);
-            self.suspects.remove(&name);
+            self.rejected.remove(&name);
         }
         for name in request.resource_names_subscribe.into_iter().filter(|name| name.len() <= NAME_MAX) {
             self.is_wildcard |= name == "*";
@@ -154,12 +154,12 @@ impl Subscription {
         let current = current?;
         let Some(error) = &request.error_detail else {
             let (name, version) = changes.first()?;
-            let suspect = self.suspects.get_mut(name)?;
+            let candidate = self.rejected.get_mut(name)?;
             let encoded = current.get(name)?;
             if version.as_ref() == Some(&encoded.version) {
-                self.suspects.remove(name);
-            } else if *version == Some(encoded.version_of(&suspect.next(encoded)?)) {
-                return suspect.accept(encoded);
+                self.rejected.remove(name);
+            } else if *version == Some(encoded.version_of(&candidate.next(encoded)?)) {
+                return candidate.accept(encoded);
             }
             return None;
         };
@@ -169,27 +169,27 @@ impl Subscription {
             if self.wants(name) {
                 self.versions.insert(name.clone(), UNKNOWN);
             }
-            if let Some(Encoded { version, .. }) = current.get(name).filter(|_| self.wants(name)) {
-                self.suspects
+            if let Some(EncodedResource { version, .. }) = current.get(name).filter(|_| self.wants(name)) {
+                self.rejected
                     .entry(name.clone())
-                    .or_insert_with(|| Suspect { version: version.clone(), ..Suspect::default() });
+                    .or_insert_with(|| RejectedResource { version: version.clone(), ..RejectedResource::default() });
             }
         }
         let [(name, Some(version))] = &changes[..] else { return None };
-        let suspect = self.suspects.get_mut(name)?;
+        let candidate = self.rejected.get_mut(name)?;
         let encoded = current.get(name)?;
-        if *version != encoded.version_of(&suspect.next(encoded)?) {
+        if *version != encoded.version_of(&candidate.next(encoded)?) {
             return None;
         }
-        suspect.reject(name, encoded, &error.message)
+        candidate.reject(name, encoded, &error.message)
     }
 
     pub(super) fn update(&mut self, current: &Current) {
-        self.suspects.retain(|name, suspect| {
-            let Some(Encoded { version, .. }) = current.get(name) else { return false };
-            if suspect.version != *version {
-                let omitted = std::mem::take(&mut suspect.omitted);
-                *suspect = Suspect { version: version.clone(), omitted, ..Suspect::default() };
+        self.rejected.retain(|name, candidate| {
+            let Some(EncodedResource { version, .. }) = current.get(name) else { return false };
+            if candidate.version != *version {
+                let omitted = std::mem::take(&mut candidate.omitted);
+                *candidate = RejectedResource { version: version.clone(), omitted, ..RejectedResource::default() };
             }
             true
         });
@@ -200,10 +200,10 @@ impl Subscription {
         if self.in_flight.is_some() {
             return;
         }
-        for suspect in self.suspects.values_mut() {
-            suspect.ticks = suspect.ticks.wrapping_add(1);
-            if suspect.ticks.is_power_of_two() || suspect.ticks.is_multiple_of(RETRY_TICKS_MAX) {
-                suspect.variant = 0;
+        for candidate in self.rejected.values_mut() {
+            candidate.ticks = candidate.ticks.wrapping_add(1);
+            if candidate.ticks.is_power_of_two() || candidate.ticks.is_multiple_of(RETRY_TICKS_MAX) {
+                candidate.variant = 0;
             }
         }
     }
@@ -214,14 +214,14 @@ impl Subscription {
             return None;
         }
         let mut response = DeltaDiscoveryResponse::default();
-        let mut suspect = None;
+        let mut candidate = None;
         for (name, encoded) in current.iter().filter(|(name, _)| self.wants(name)) {
             let known = self.versions.get(name);
-            match self.suspects.get(name).map(|suspect| suspect.next(encoded)) {
+            match self.rejected.get(name).map(|candidate| candidate.next(encoded)) {
                 None if known == Some(&encoded.version) || self.keeps_inherited(name, encoded) => {}
                 None => response.resources.push(encoded.resource(name, &Variant::Whole)),
                 Some(Some(variant)) if variant != Variant::Whole && known == Some(&encoded.version_of(&variant)) => {}
-                Some(Some(variant)) => suspect = suspect.or_else(|| Some(encoded.resource(name, &variant))),
+                Some(Some(variant)) => candidate = candidate.or_else(|| Some(encoded.resource(name, &variant))),
                 Some(None) if encoded.restricts && known.is_some() => response.removed_resources.push(name.clone()),
                 Some(None) => {}
             }
@@ -230,8 +230,8 @@ impl Subscription {
         let gone =
             self.versions.iter().filter(|(name, version)| is_due(*name, version) && !current.contains_key(*name));
         response.removed_resources.extend(gone.map(|(name, _)| name.clone()));
-        if response == DeltaDiscoveryResponse::default() && (self.is_answered || !self.is_wildcard) {
-            response.resources.push(suspect?);
+        if response == DeltaDiscoveryResponse::default() && (self.has_responded || !self.is_wildcard) {
+            response.resources.push(candidate?);
         }
         Some(response)
     }
@@ -246,18 +246,18 @@ impl Subscription {
                 None => self.versions.remove(name),
             };
         }
-        self.is_answered = true;
+        self.has_responded = true;
         self.in_flight = Some(InFlight { nonce: response.nonce.clone(), changes });
     }
 }
 
-impl Suspect {
-    fn next(&self, encoded: &Encoded) -> Option<Variant> {
+impl RejectedResource {
+    fn next(&self, encoded: &EncodedResource) -> Option<Variant> {
         encoded.variant(self.variant, &self.omitted)
     }
 
     /// A new omission starts the search again, since a part of it may be enough.
-    fn accept(&mut self, encoded: &Encoded) -> Option<Rejection> {
+    fn accept(&mut self, encoded: &EncodedResource) -> Option<Rejection> {
         let accepted = self.next(encoded);
         let effect = encoded.effect(accepted.as_ref());
         if let Some(Variant::Without(services)) = accepted
@@ -275,7 +275,7 @@ impl Suspect {
         former.is_none_or(|(former, _)| former.effect != rejection.effect).then_some(rejection)
     }
 
-    fn reject(&mut self, name: &str, encoded: &Encoded, message: &str) -> Option<Rejection> {
+    fn reject(&mut self, name: &str, encoded: &EncodedResource, message: &str) -> Option<Rejection> {
         self.variant += 1;
         if self.rejection.as_ref().is_some_and(|(_, variant)| *variant >= self.variant) {
             return None;

@@ -2,7 +2,7 @@ use super::subscription::NAMES_MAX;
 use super::*;
 use crate::proto::discovery::{DeltaDiscoveryRequest, Status};
 use crate::proto::route::RouteConfiguration;
-use crate::resources::Encoded;
+use crate::resources::EncodedResource;
 use Kind::{Cluster, Endpoints, Listener, Routes};
 
 /// One listener with routes, and these clusters. The numbers stand for the contents of a cluster and its endpoints.
@@ -10,11 +10,12 @@ fn resources(clusters: &[(&str, u8, u8)]) -> Resources {
     let content = |name: String| RouteConfiguration { name, ..Default::default() };
     let mut resources = Resources::default();
     for (name, cluster, endpoints) in clusters {
-        resources.add(Cluster, name, Encoded::new(&content(cluster.to_string()))).children = vec![(*name).to_owned()];
-        resources.add(Endpoints, name, Encoded::new(&content(endpoints.to_string())));
+        resources.add(Cluster, name, EncodedResource::new(&content(cluster.to_string()))).children =
+            vec![(*name).to_owned()];
+        resources.add(Endpoints, name, EncodedResource::new(&content(endpoints.to_string())));
     }
-    resources.add(Listener, "l", Encoded::new(&content(String::new()))).children = vec!["r".to_owned()];
-    resources.add(Routes, "r", Encoded::new(&content(clusters.iter().map(|cluster| cluster.0).collect())));
+    resources.add(Listener, "l", EncodedResource::new(&content(String::new()))).children = vec!["r".to_owned()];
+    resources.add(Routes, "r", EncodedResource::new(&content(clusters.iter().map(|cluster| cluster.0).collect())));
     resources
 }
 
@@ -195,7 +196,7 @@ fn neither_another_mistake_nor_a_retry_interrupts_a_good_service() {
             |at| RouteConfiguration { name: if at < count { "-" } else { "+" }.to_owned(), ..Default::default() };
         let parts = ["g", "a", "f", "b", "e", "c", "d"].into_iter().zip((0..).map(part));
         let mut next = resources(&[("a", 1, 1), ("b", 1, 1)]);
-        *next.get_mut(Routes, "r").unwrap() = Encoded::with_parts(&RouteConfiguration::default(), parts);
+        *next.get_mut(Routes, "r").unwrap() = EncodedResource::with_parts(&RouteConfiguration::default(), parts);
         session.update(next);
         for _ in 0..2 {
             let mut accepted = Vec::new();
