@@ -30,6 +30,6 @@ pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
 pub use resource::{Remote, Resource};
 pub use snapshot::{
-    ExposedPath, Inbound, Ingress, Linked, LocalTarget, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
+    ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
 };
 pub use watch::watch;

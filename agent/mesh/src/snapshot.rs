@@ -29,7 +29,7 @@ pub struct Snapshot {
 pub enum Role {
     Sidecar(Sidecar),
     Ingress(Ingress),
-    Terminating(Arc<[Linked]>),
+    Terminating(Arc<[LinkedService]>),
     MeshGateway(MeshGateway),
 }
 
@@ -111,7 +111,7 @@ pub struct Outbound {
 
 /// A service behind a terminating gateway.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Linked {
+pub struct LinkedService {
     pub link: GatewayService,
     pub inbound: Inbound,
     pub protocol: String,

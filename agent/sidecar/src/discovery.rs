@@ -262,7 +262,7 @@ mod tests {
                 }
             };
             tokio::select! {
-                () = follow(&agent, &upstream) => unreachable!(),
+                () = watch(&agent, &upstream) => unreachable!(),
                 () = check => {}
             }
         }

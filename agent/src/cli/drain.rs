@@ -40,7 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         let unknown = service.filter(|_| error.is_not_found());
         let suggestion =
             unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|suggestion| *suggestion != id));
-        return Err(CommandError::action(format!("Error {action} {subject}"))(error).hint(suggestion));
+        return Err(CommandError::context(format!("Error {action} {subject}"))(error).hint(suggestion));
     }
     let span = flag_value(matches, "for").map(|span| format!(" for {span}")).unwrap_or_default();
     Ok(Output::line(format!("{done} {subject}{span}")))

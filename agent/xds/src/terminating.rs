@@ -9,11 +9,11 @@ use crate::proto::route::RouteAction;
 use crate::resources::Kind;
 use crate::routes::{hash_policies, timeout};
 use crate::tls;
-use lictor_mesh::{Instance, Linked};
+use lictor_mesh::{Instance, LinkedService};
 use std::collections::BTreeSet;
 
 impl Generator<'_> {
-    pub(crate) fn terminating(&mut self, services: &[Linked]) {
+    pub(crate) fn terminating(&mut self, services: &[LinkedService]) {
         let mut chains = Vec::new();
         let mut names = BTreeSet::new();
         let entry = format!("the terminating-gateway {:?}", self.snapshot.registration.service);
@@ -58,7 +58,7 @@ impl Generator<'_> {
         }
     }
 
-    fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
+    fn linked_cluster(&mut self, name: String, service: &LinkedService, instances: &[Instance], only_passing: bool) {
         let mut cluster =
             Cluster::new(name.clone(), service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);

@@ -8,7 +8,7 @@ use crate::proto::route::RouteConfiguration;
 use crate::rbac;
 use crate::resources::{Kind, Resources};
 use lictor_catalog::mesh::{Intention, Upstream, UpstreamConfig};
-use lictor_mesh::{Health, Inbound, Instance, Intentions, Linked, Outbound, Role, Roots, Sidecar, Snapshot};
+use lictor_mesh::{Health, Inbound, Instance, Intentions, LinkedService, Outbound, Role, Roots, Sidecar, Snapshot};
 use prost::Message;
 use regex_lite::Regex;
 use serde::de::DeserializeOwned;
@@ -256,7 +256,7 @@ fn an_upstream_without_a_port_gets_no_listener() {
 fn terminating(protocol: &str, services: [(&str, &[&str]); 2]) -> Resources {
     let sidecar = snapshot(&json!({}), json!({}), &[]);
     let Role::Sidecar(Sidecar { inbound, .. }) = &sidecar.role else { panic!("no sidecar") };
-    let linked = |(name, subsets): (&str, &[&str])| Linked {
+    let linked = |(name, subsets): (&str, &[&str])| LinkedService {
         link: parse(json!({"Service": {"Name": name}})),
         inbound: inbound.clone(),
         protocol: protocol.to_owned(),

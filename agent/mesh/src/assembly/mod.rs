@@ -2,7 +2,9 @@
 
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::{Remote, Resource};
-use crate::snapshot::{ExposedPath, Inbound, Ingress, Linked, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot};
+use crate::snapshot::{
+    ExposedPath, Inbound, Ingress, LinkedService, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
+};
 use lictor_catalog::mesh::{
     CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
     GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig, or,
@@ -333,7 +335,7 @@ impl<'a> Assembly<'a> {
         gateway: &Registration,
         is_denied: bool,
         previous: Option<&Role>,
-    ) -> Result<Arc<[Linked]>, AssemblyError> {
+    ) -> Result<Arc<[LinkedService]>, AssemblyError> {
         let links = read!(self, Resource::GatewayServices(gateway.service.clone()), GatewayServices)?;
         let links = links.iter().filter(|link| link.gateway_kind == ServiceKind::TerminatingGateway.as_str());
         let services = links.map(|link| match (self.linked(link, &gateway.proxy, is_denied), previous) {
@@ -346,7 +348,12 @@ impl<'a> Assembly<'a> {
         Ok(all::<_, Vec<_>>(services)?.into_iter().flatten().collect())
     }
 
-    fn linked(&mut self, link: &GatewayService, gateway: &Proxy, is_denied: bool) -> Result<Linked, AssemblyError> {
+    fn linked(
+        &mut self,
+        link: &GatewayService,
+        gateway: &Proxy,
+        is_denied: bool,
+    ) -> Result<LinkedService, AssemblyError> {
         let service = &link.service.name;
         let overrides = ChainOverrides::default();
         let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
@@ -363,7 +370,13 @@ impl<'a> Assembly<'a> {
             self.instances(service, filter, false, None).map(|instances| (name.to_owned(), instances))
         });
         let instances = all(instances)?;
-        Ok(Linked { link: link.clone(), inbound: inbound?, protocol: chain?.protocol.clone(), resolver, instances })
+        Ok(LinkedService {
+            link: link.clone(),
+            inbound: inbound?,
+            protocol: chain?.protocol.clone(),
+            resolver,
+            instances,
+        })
     }
 }
 

@@ -67,7 +67,7 @@ fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Comma
             Ok(old.config.clone())
         };
     };
-    if KUBERNETES_FLAGS.iter().any(|(flag, _)| super::flag_value(matches, flag).is_some()) {
+    if KUBERNETES_FLAGS.iter().any(|(flag, _)| flag_value(matches, flag).is_some()) {
         return Err(CommandError::Usage("Cannot use command line arguments with '-config' flags".to_owned()));
     }
     let text = data::text_given(&word)
