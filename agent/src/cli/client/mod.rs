@@ -8,6 +8,7 @@ pub(crate) use error::{ClientError, causes};
 pub(crate) use options::{Options, leader_options, options, server_options};
 
 use super::progress::Progress;
+use crate::cli::os;
 use contents::FileBody;
 use error::failure;
 use lictor_base::cause::cause;
@@ -75,7 +76,7 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")));
         if let Some(path) = &options.unix {
-            builder = builder.unix_socket(path.as_path());
+            builder = os::net::use_unix_socket(builder, path);
         }
 
         if let Some(options::NameOverride { base, name, addresses }) = name_override(&options)? {

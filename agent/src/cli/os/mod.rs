@@ -2,4 +2,5 @@
 
 pub(super) mod fs;
 pub(super) mod host;
+pub(super) mod net;
 pub(super) mod process;
