@@ -1,7 +1,7 @@
 //! Requests to an agent.
 
-mod contents;
 mod error;
+mod file_body;
 mod options;
 
 pub(crate) use error::{ClientError, causes};
@@ -9,8 +9,8 @@ pub(crate) use options::{Options, leader_options, options, server_options};
 
 use super::progress::Progress;
 use crate::cli::os;
-use contents::FileBody;
 use error::failure;
+use file_body::FileBody;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;

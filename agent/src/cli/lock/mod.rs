@@ -1,6 +1,6 @@
 //! `lock`: runs a program while a lock is held, and stops it when the lock is lost. It prints by itself while it runs.
 
-pub(super) mod hold;
+pub(super) mod holder;
 pub(super) mod slots;
 
 use super::child::{self, Input, Program, RunningProgram};
@@ -11,7 +11,7 @@ use super::terminal;
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use hold::{LockError, LockHolder};
+use holder::{LockError, LockHolder};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use lictor_runtime::os::signals::Signal;

@@ -9,7 +9,7 @@ use super::mirror::Mirror;
 use super::objects::{Slice, decode, node_address};
 use super::source::{Source, cluster_id};
 use crate::cli::client::Client;
-use crate::cli::lock::hold::{LockError, LockHolder, SessionLease};
+use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
 use crate::cli::verb::CommandError;
 use lictor_api::conditions::SYNC_PREFIX;

@@ -5,7 +5,7 @@ use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
 use super::status::{Status, grace};
 use crate::cli::client::Client;
-use crate::cli::lock::hold::{LockError, LockHolder, SessionLease};
+use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
 use crate::cli::progress::Progress;
 use crate::cli::snapshot::download::{self, SaveError};
