@@ -29,7 +29,7 @@ pub struct Snapshot {
 pub enum Role {
     Sidecar(Sidecar),
     Ingress(Ingress),
-    Terminating(Arc<[Linked]>),
+    Terminating(Arc<[LinkedService]>),
     MeshGateway(MeshGateway),
 }
 
@@ -79,7 +79,7 @@ pub struct MeshGateway {
     pub services: Arc<BTreeMap<(String, String), LocalTarget>>,
     /// The gateways of each other datacenter.
     pub datacenters: Arc<BTreeMap<String, Instances>>,
-    /// Those of them that have not responded yet.
+    /// The datacenters that have not responded yet.
     pub unknown: BTreeSet<String>,
 }
 
@@ -111,7 +111,7 @@ pub struct Outbound {
 
 /// A service behind a terminating gateway.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Linked {
+pub struct LinkedService {
     pub link: GatewayService,
     pub inbound: Inbound,
     pub protocol: String,

@@ -1,4 +1,4 @@
-//! Follows the instances of each upstream with blocking queries.
+//! Watches the instances of each upstream with blocking queries.
 
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
@@ -27,7 +27,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
-/// One response about an upstream.
+/// The result of one health query for an upstream.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Listing {
     pub(crate) index: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// Why there is no instance.
-    pub(crate) fn absence(&self) -> String {
+    pub(crate) fn absence_reason(&self) -> String {
         let mut reasons: Vec<String> = self.excluded.iter().map(|(why, count)| format!("{count} {why}")).collect();
         if self.filtered {
             reasons.push("the token may not read the service or its nodes".to_owned());
@@ -127,7 +127,7 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
 }
 
 /// Never returns. While queries fail, the upstream keeps its instances.
-pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
+pub(crate) async fn watch(agent: &impl Agent, upstream: &Upstream) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
     retry.cursor.advance(Some(upstream.index()).filter(|index| *index > 0));
     let mut recovery_end = Instant(0);
@@ -155,13 +155,13 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
     }
 }
 
-/// Finds the sidecar's zone, and tells the upstreams.
+/// Finds the sidecar's zone, and sets it on the upstreams.
 pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &Proxy) {
     if settings.upstreams.is_empty() && settings.mesh.is_none() {
         return;
     }
     loop {
-        // Asked first, since an agent without a leader denies valid tokens too.
+        // Checked before the request, since an agent without a leader denies valid tokens too.
         let is_final = settings.zone.is_none() && settings.service.is_none() && knows_leader(agent).await;
         match zone(agent, settings).await {
             Ok(zone) => return proxy.set_zone(zone),
@@ -262,7 +262,7 @@ mod tests {
                 }
             };
             tokio::select! {
-                () = follow(&agent, &upstream) => unreachable!(),
+                () = watch(&agent, &upstream) => unreachable!(),
                 () = check => {}
             }
         }

@@ -1,4 +1,4 @@
-//! Finds mistakes before the program starts.
+//! Finds configuration errors before the program starts.
 
 use crate::definition::Definition;
 use crate::discovery;
@@ -8,7 +8,7 @@ use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
 use lictor_mesh::{Agent, AgentError, knows_leader};
-use lictor_runtime::os::open_files::has_sockets_from_systemd;
+use lictor_runtime::os::exec::has_sockets_from_systemd;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(crate) async fn check<A: Agent>(
     })
 }
 
-/// Another datacenter that is away is no reason to put the rest off.
+/// An unreachable remote datacenter does not delay the start.
 async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
     if upstream.spec.datacenter.is_none() {
         return discovery::load(agent, upstream).await;

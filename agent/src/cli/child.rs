@@ -1,12 +1,10 @@
 //! Runs a program named on the command line, with this process's terminal and signals.
 
+use super::os;
 use lictor_base::cause::cause;
-use lictor_runtime::os::process;
-use lictor_runtime::os::signals::Signals;
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::Pid;
+use lictor_runtime::os::process::{self, Pid};
+use lictor_runtime::os::signals::{Signal, Signals};
 use std::io;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
@@ -17,7 +15,7 @@ pub(crate) struct Program {
     pub(crate) words: Vec<String>,
     /// Pass the words to a shell, as one line.
     pub(crate) shell: bool,
-    /// Whether an agent runs it, whose service manager it must not see.
+    /// Whether an agent runs it. The variables of the agent's service manager are then removed.
     pub(crate) in_agent: bool,
 }
 
@@ -27,18 +25,15 @@ pub(crate) enum Input {
     /// A pipe from this process. The terminal sends its signals to the program directly.
     Pipe,
     /// This process's own input. Only programs in its process group can read from a terminal.
-    Ours,
+    Inherit,
     /// Nothing. The program gets its own process group, so that everything it starts is stopped with it.
-    Nothing,
+    Null,
 }
 
 impl Program {
     fn command(&self) -> Command {
         if self.shell {
-            let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty());
-            let mut command = Command::new(shell.unwrap_or_else(|| "/bin/sh".into()));
-            command.arg("-c").arg(self.words.join(" "));
-            return command;
+            return os::process::shell_command(&self.words.join(" "));
         }
         let (program, arguments) = self.words.split_first().map_or(("", &[][..]), |(first, rest)| (first, rest));
         let mut command = Command::new(program);
@@ -48,7 +43,7 @@ impl Program {
 
     /// # Errors
     /// When it cannot be started; the error names the program.
-    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Running> {
+    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<RunningProgram> {
         let mut command = self.command();
         if self.in_agent {
             process::hide_manager(&mut command);
@@ -56,21 +51,21 @@ impl Program {
         command.envs(variables.iter().copied());
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),
-            Input::Ours => command.stdin(Stdio::inherit()),
-            Input::Nothing => command.stdin(Stdio::null()).process_group(0),
+            Input::Inherit => command.stdin(Stdio::inherit()),
+            Input::Null => os::process::use_own_group(command.stdin(Stdio::null())),
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
         let child = command.spawn().map_err(named)?;
         let pid = process::pid(&child);
-        Ok(Running { child, pid, leads_group: input == Input::Nothing })
+        Ok(RunningProgram { child, pid, leads_group: input == Input::Null })
     }
 
     /// Runs the program until it ends, with this input. Signals are passed on to it meanwhile.
     ///
     /// # Errors
     /// When it cannot be started or waited for.
-    pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Ended> {
+    pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Exit> {
         let mut running = self.start(&[variable], Input::Pipe)?;
         let stdin = running.child.stdin.take();
         let feed = async move {
@@ -81,60 +76,39 @@ impl Program {
             std::future::pending::<()>().await;
         };
         tokio::pin!(feed);
-        let mut asked = false;
+        let mut stop_requested = false;
         loop {
             tokio::select! {
-                status = running.ended() => return status.map(|status| Ended { status, asked }),
+                status = running.wait() => return status.map(|status| Exit { status, stop_requested }),
                 () = &mut feed => {}
-                heard = signals.next() => {
-                    asked |= matches!(heard, Signal::SIGINT | Signal::SIGTERM | Signal::SIGHUP);
-                    running.signal(heard);
+                signal = signals.next() => {
+                    stop_requested |= matches!(signal, Signal::SIGINT | Signal::SIGTERM | Signal::SIGHUP);
+                    running.signal(signal);
                 }
             }
         }
     }
 }
 
-/// How a program ended, in Go's words, which Consul prints.
-pub(crate) fn outcome(status: ExitStatus) -> String {
-    let signal = match status.signal().map(Signal::try_from) {
-        None => return format!("exit status {}", status.code().unwrap_or_default()),
-        Some(Ok(signal)) => signal,
-        Some(Err(_unknown)) => return format!("signal {}", status.signal().unwrap_or_default()),
-    };
-    let word = match signal {
-        Signal::SIGHUP => "hangup",
-        Signal::SIGINT => "interrupt",
-        Signal::SIGQUIT => "quit",
-        Signal::SIGABRT => "aborted",
-        Signal::SIGKILL => "killed",
-        Signal::SIGSEGV => "segmentation fault",
-        Signal::SIGPIPE => "broken pipe",
-        Signal::SIGTERM => "terminated",
-        other => return format!("signal: {other}"),
-    };
-    format!("signal: {word}")
-}
-
 /// How a program ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct Exit {
     pub(crate) status: ExitStatus,
     /// Whether a signal that asks to stop arrived meanwhile.
-    pub(crate) asked: bool,
+    pub(crate) stop_requested: bool,
 }
 
 /// A running program.
-pub(crate) struct Running {
+pub(crate) struct RunningProgram {
     child: Child,
     /// `None` once it has ended.
     pid: Option<Pid>,
     leads_group: bool,
 }
 
-impl Running {
+impl RunningProgram {
     /// Waits until the program ends.
-    pub(crate) async fn ended(&mut self) -> io::Result<ExitStatus> {
+    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await;
         self.pid = None;
         status
@@ -143,7 +117,11 @@ impl Running {
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid {
             // It may have ended meanwhile, and then needs no signal.
-            let _ = if self.leads_group { killpg(pid, signal) } else { kill(pid, signal) };
+            let _ = if self.leads_group {
+                os::process::signal_group(pid, signal)
+            } else {
+                os::process::signal(pid, signal)
+            };
         }
     }
 
@@ -165,19 +143,4 @@ impl Running {
 /// Begins to receive the signals that are passed on to a program.
 pub(crate) fn signals() -> io::Result<Signals> {
     Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_end_is_told_as_go_tells_it() {
-        let check = |raw: i32, expected: &str| assert_eq!(outcome(ExitStatus::from_raw(raw)), expected);
-        check(0, "exit status 0");
-        check(3 << 8, "exit status 3");
-        check(15, "signal: terminated");
-        check(9, "signal: killed");
-        check(10, "signal: SIGUSR1");
-    }
 }

@@ -3,8 +3,9 @@
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table::{self, Tone};
-use super::verb::{Failure, Output, World};
-use clap::{Arg, ArgMatches, Command};
+use super::verb::{CommandError, Environment, Output};
+use crate::cli::args::text;
+use clap::{ArgMatches, Command};
 use lictor_api::dispatch::troubles::{COMPLETED, PATH};
 use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
@@ -16,14 +17,15 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-/// The agent's list. One of an earlier release does not say what it lacks, so that is added.
+/// The agent's list of troubles. An agent of an earlier release does not report that its list is incomplete, so an
+/// entry for that is added.
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
-    let answer = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
-    if answer.status != 200 {
-        return Err(answer.into());
+    let response = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
+    if response.status != 200 {
+        return Err(response.into());
     }
-    let mut troubles: Vec<WireTrouble> = client.parse(&answer.body)?;
-    if answer.header(COMPLETED).is_none() {
+    let mut troubles: Vec<WireTrouble> = client.parse(&response.body)?;
+    if response.header(COMPLETED).is_none() {
         let output =
             "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";
         let remedy = "Upgrade and restart the agent.";
@@ -54,10 +56,10 @@ fn remedies(troubles: &[WireTrouble]) -> String {
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 
-pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let format = Format::read(matches)?;
-    let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error querying the agent"))?;
+    let troubles = client.block_on(read(&client)).map_err(CommandError::context("Error querying the agent"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&troubles) });
@@ -67,18 +69,20 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     let rows: Vec<Vec<String>> = troubles.iter().map(row).collect();
     let heads = ["Status", "Since", "Name", "Extent", "Check", "Output"];
-    Ok(Output { code, ..Output::table(table::render_toned(&heads, &rows, world.bold, tone) + &remedies(&troubles)) })
+    Ok(Output {
+        code,
+        ..Output::table(table::render_toned(&heads, &rows, environment.bold, tone) + &remedies(&troubles))
+    })
 }
 
 fn tone(row: &[String]) -> Tone {
     match row.first().map(String::as_str) {
         Some("critical") => Tone::Bad,
-        _ => Tone::Doubtful,
+        _ => Tone::Warning,
     }
 }
 
 pub(crate) fn changes_arguments(command: Command) -> Command {
-    let text = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
     client::server_options(command.args([
         text("since", "TIME", "Only what has changed in this time (default 1h; 0 for all that is known)"),
         text("kind", "KIND", "Only changes of this kind: node, service, check, key or server"),
@@ -123,18 +127,19 @@ impl Change {
     }
 }
 
-pub(crate) fn changes(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    let client = world.client(matches)?;
+pub(crate) fn changes(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let client = environment.client(matches)?;
     let format = Format::read(matches)?;
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
     let since = text("since").unwrap_or_else(|| "1h".to_owned());
     let since = (since != "0").then_some(("since", since));
     let others = ["kind", "about"].into_iter().filter_map(|name| Some((name, text(name)?)));
     let query: Vec<(&str, String)> = since.into_iter().chain(others).collect();
-    let changes: Vec<Change> = client.get("/v1/changes", &query).map_err(Failure::doing("Error querying the agent"))?;
+    let changes: Vec<Change> =
+        client.get("/v1/changes", &query).map_err(CommandError::context("Error querying the agent"))?;
     if format == Format::Json {
         return Ok(format::json(&changes));
     }
     let rows: Vec<Vec<String>> = changes.into_iter().map(Change::row).collect();
-    Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, environment.bold)))
 }

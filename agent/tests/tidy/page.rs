@@ -49,7 +49,7 @@ fn is_module(name: &str) -> bool {
 
 #[test]
 fn every_file_is_embedded() {
-    let source = "agent/runtime/src/http/page.rs";
+    let source = "agent/runtime/src/serve/http/page.rs";
     let text = fs::read_to_string(root().join(source)).unwrap();
     let list = text.split_once("embed![").unwrap().1.split_once(']').unwrap().0;
     let embedded: Vec<&str> = list.lines().map(|line| line.trim_matches([' ', '"', ','])).collect();
@@ -86,7 +86,10 @@ fn the_page_loads_nothing_from_outside() {
 
 #[test]
 fn the_page_asks_only_for_what_the_agent_has() {
-    let routes = fs::read_to_string(root().join("agent/api/src/http/routes.rs")).unwrap();
+    let tables = fs::read_dir(root().join("agent/api/src/http/routes")).unwrap().map(|entry| entry.unwrap().path());
+    // `find.rs` has no routes, and its paths would match too much.
+    let tables = tables.filter(|path| !path.ends_with("find.rs"));
+    let routes: String = tables.map(|path| fs::read_to_string(path).unwrap()).collect();
     let patterns: Vec<&str> = routes.split("\"/v1/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(patterns.len() > 100, "the routes are where they are looked for");
     // Up to where something is filled in.

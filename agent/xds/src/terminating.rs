@@ -1,7 +1,7 @@
 //! The resources of a terminating gateway. The SNI of a connection selects the service and its subset.
 
 use crate::clusters::Protection;
-use crate::generator::{Generator, given};
+use crate::generator::{Generator, non_default};
 use crate::listeners::{INBOUND, upstream_stats};
 use crate::proto::cluster::Cluster;
 use crate::proto::listener::{FilterChain, FilterChainMatch};
@@ -9,11 +9,11 @@ use crate::proto::route::RouteAction;
 use crate::resources::Kind;
 use crate::routes::{hash_policies, timeout};
 use crate::tls;
-use lictor_mesh::{Instance, Linked};
+use lictor_mesh::{Instance, LinkedService};
 use std::collections::BTreeSet;
 
 impl Generator<'_> {
-    pub(crate) fn terminating(&mut self, services: &[Linked]) {
+    pub(crate) fn terminating(&mut self, services: &[LinkedService]) {
         let mut chains = Vec::new();
         let mut names = BTreeSet::new();
         let entry = format!("the terminating-gateway {:?}", self.snapshot.registration.service);
@@ -32,7 +32,7 @@ impl Generator<'_> {
                 let only_passing = service.resolver.subsets.get(subset).is_some_and(|subset| subset.only_passing);
                 self.linked_cluster(sni.clone(), service, instances, only_passing);
                 let action = RouteAction {
-                    auto_host_rewrite: given(service.link.auto_host_rewrite),
+                    auto_host_rewrite: non_default(service.link.auto_host_rewrite),
                     timeout: timeout(service.resolver.request_timeout),
                     hash_policy: hash_policies(service.resolver.load_balancer.as_ref()),
                     ..RouteAction::to(sni.clone())
@@ -52,19 +52,19 @@ impl Generator<'_> {
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, INBOUND);
             listener.inspect_tls();
-            // It closes all other connections, and keeps the listener valid while there is no service.
+            // An empty chain closes all other connections, and keeps the listener valid while there is no service.
             listener.filter_chains.push(FilterChain::default());
             self.add_shared_listener(&listener, &chains, Vec::new()).mark_intentions();
         }
     }
 
-    fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
+    fn linked_cluster(&mut self, name: String, service: &LinkedService, instances: &[Instance], only_passing: bool) {
         let mut cluster =
             Cluster::new(name.clone(), service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);
         cluster.balance(service.resolver.load_balancer.as_ref());
-        cluster.protect(&Protection::default());
-        cluster.speak(&service.protocol);
+        cluster.set_protection(&Protection::default());
+        cluster.set_protocol(&service.protocol);
         self.add_gateway_cluster(cluster, instances, only_passing);
         if let Some(encoded) = self.resources.get_mut(Kind::Cluster, &name) {
             encoded.restricts = !service.link.ca_file.is_empty();

@@ -1,4 +1,4 @@
-//! Follows the rows of Consul that this cluster needs to serve requests: each list by a blocking query of its own.
+//! Copies the rows of Consul that this cluster needs to serve requests. Each list is watched by its own blocking query.
 
 use super::{BridgeError, Context, POLL_INTERVAL, RETRY_DELAY};
 use crate::snapshot::listed::{RowKind, convert};
@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Rows in one entry of the log. One has at most 512 KiB.
-const BATCH: usize = 32;
-/// After a list that this release of Consul does not have, or has disabled.
+/// Rows in one log entry. A row has at most 512 KiB.
+const BATCH_SIZE: usize = 32;
+/// The retry interval for a list that this release of Consul does not have, or has disabled.
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -75,7 +75,7 @@ impl List {
 }
 
 pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
-    let follow = |list| Follower { context, list, index: 0, details: BTreeMap::new() }.run();
+    let follow = |list| ListCopier { context, list, index: 0, details: BTreeMap::new() }.run();
     join(join_all(List::all(context.host).into_iter().map(follow)), compare_roots(context)).await;
 }
 
@@ -113,7 +113,7 @@ async fn compare_roots<H: Host>(context: &Context<'_, H>) {
     }
 }
 
-struct Follower<'a, H> {
+struct ListCopier<'a, H> {
     context: &'a Context<'a, H>,
     list: List,
     index: u64,
@@ -121,7 +121,7 @@ struct Follower<'a, H> {
     details: BTreeMap<(String, Option<u64>), Value>,
 }
 
-impl<H: Host> Follower<'_, H> {
+impl<H: Host> ListCopier<'_, H> {
     async fn run(mut self) {
         let mut delay = POLL_INTERVAL;
         let context = self.context;
@@ -152,7 +152,7 @@ impl<H: Host> Follower<'_, H> {
             _ => {}
         }
         let (source, errors) = context.consul.compute(|| convert(kind, &mut rows));
-        // One of them stops the conversion of the others.
+        // One invalid intention stops the conversion of the others.
         if let Some((_, cause)) = errors.first().filter(|_| kind == RowKind::Intention) {
             return Ok(vec![format!("intentions are not copied: {cause}")]);
         }
@@ -164,7 +164,7 @@ impl<H: Host> Follower<'_, H> {
             format!("{:?} of {} is not copied: {cause}", name(row).unwrap_or_default(), self.list.path())
         };
         let mut problems = Vec::from_iter(unreadable.iter().zip(&errors).map(describe));
-        // Such a row keeps its last copy, which may deny something.
+        // An unreadable row keeps its last copy, since that may deny something.
         let is_unreadable =
             |key: &str| unreadable.iter().any(|row| row["ID"] == key || name(row).as_deref() == Some(key));
         let own = context.host.view().store.clone();
@@ -173,13 +173,13 @@ impl<H: Host> Follower<'_, H> {
             List::Entries(kind) => entry_changes(kind, &source, &own, &is_unreadable),
             List::Queries => {
                 for (id, query) in differences(queries(&source), &queries(&own), &is_unreadable) {
-                    context.step(BridgeCommand::CopyQuery(id, query.map(Box::new))).await?;
+                    context.write_in_phase(BridgeCommand::CopyQuery(id, query.map(Box::new))).await?;
                 }
                 Vec::new()
             }
         };
-        for batch in changes.chunks(BATCH) {
-            context.step(BridgeCommand::Copy(batch.to_vec())).await?;
+        for batch in changes.chunks(BATCH_SIZE) {
+            context.write_in_phase(BridgeCommand::Copy(batch.to_vec())).await?;
         }
         self.index = index.max(1);
         Ok(problems)
@@ -199,7 +199,8 @@ impl<H: Host> Follower<'_, H> {
                     Some(known) => known,
                     None => self.context.consul.get(&format!("{path}/{}", escape(&key.0)), 0).await?.0[field].clone(),
                 };
-            // A row may vanish before its turn, and the next attempt goes on from here.
+            // Cached at once: a later request may fail because its row was deleted, and the next attempt resumes from
+            // here.
             self.details.insert(key.clone(), row[field].clone());
             used.insert(key, row[field].clone());
         }
@@ -220,7 +221,8 @@ fn differences<K: Clone + Ord + ToString, V: PartialEq>(
     all
 }
 
-/// Sessions have no copies, and Consul removes the queries of one that ends.
+/// The prepared queries without their sessions. Sessions are not copied, and Consul itself removes the queries of one
+/// that ends.
 fn queries(store: &Store) -> BTreeMap<Uuid, PreparedQuery> {
     let bare = |query: &PreparedQuery| PreparedQuery {
         session: None,

@@ -1,7 +1,7 @@
 //! Reads both catalogs, and carries out the plan.
 
 use super::diff::request;
-use super::plan::{Action, Cluster, Member, Plan, Planner, Side};
+use super::plan::{Action, Cluster, ClusterState, Member, Plan, Planner};
 use super::{BridgeError, Context, RETRY_DELAY, finish};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::join;
@@ -27,22 +27,25 @@ const INTERVAL_MIN: Duration = Duration::from_millis(300);
 const CONCURRENCY: usize = 16;
 
 /// Consul's catalog, without its members, and its index.
-pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) -> Result<(Side, u64), ConsulError> {
+pub(super) async fn read_catalog<H: Host>(
+    context: &Context<'_, H>,
+    index: u64,
+) -> Result<(ClusterState, u64), ConsulError> {
     let (mut rows, index) = context.consul.list(DUMP, index).await?;
     let (store, errors) = context.consul.compute(|| convert(RowKind::Node, &mut rows));
     let name = |position: usize| folded(rows[position]["Node"].as_str().unwrap_or_default()).into();
     let unreadable = errors.into_iter().map(|(position, cause)| (name(position), cause)).collect();
-    // It has its own servers at least.
+    // Consul's catalog always has its own servers, so an empty list is invalid.
     if rows.is_empty() {
         Err(ConsulError::Malformed(DUMP.to_owned()))
     } else {
-        Ok((Side { store, unreadable, ..Side::default() }, index))
+        Ok((ClusterState { store, unreadable, ..ClusterState::default() }, index))
     }
 }
 
 pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BTreeMap<Arc<str>, Member>, ConsulError> {
     let member = |row: &Value| {
-        // 3 has left, and 4 has failed.
+        // Serf's status 3 means left, and 4 failed.
         let name = row["Name"].as_str()?;
         let is_alive = row["Status"].as_u64()? < 3;
         Some(Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" })
@@ -57,7 +60,9 @@ fn by_name(mut members: Vec<Member>) -> BTreeMap<Arc<str>, Member> {
     members.into_iter().map(|member| (folded(&member.name).into(), member)).collect()
 }
 
-pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<'_, H>) -> Result<Side, BridgeError> {
+pub(super) async fn read_lictor<H: Host>(
+    Context { host, bridge, .. }: &Context<'_, H>,
+) -> Result<ClusterState, BridgeError> {
     let view = current(*host, host.now() + TIMEOUT)
         .await
         .ok()
@@ -69,13 +74,13 @@ pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<
         is_alive: one.is_live(),
         is_server: one.is_server(),
     });
-    Ok(Side { store, members: by_name(members.collect()), ..Side::default() })
+    Ok(ClusterState { store, members: by_name(members.collect()), ..ClusterState::default() })
 }
 
 pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
     let mut mirror = Mirror::default();
     loop {
-        if let Err(error) = mirror.follow(context).await {
+        if let Err(error) = mirror.watch(context).await {
             context.state.findings().blockers = None;
             context.report("mirror", Err(error));
             sleep(context.host, RETRY_DELAY).await;
@@ -87,18 +92,18 @@ pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
 #[derive(Default)]
 pub(super) struct Mirror {
     planner: Planner,
-    /// Digests of the writes that Consul has accepted, with the version of the rows before. It drops fields that it lacks,
-    /// so the same write would follow forever.
+    /// Digests of the writes that Consul has accepted, each with the prior version of its rows. Consul drops fields
+    /// that it does not know, so without this the same write would be repeated forever.
     accepted: BTreeSet<u64>,
 }
 
 impl Mirror {
     /// Returns after a write to Consul, whose catalog must then be read anew.
-    async fn follow<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
+    async fn watch<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
         let host = context.host;
         let (mut consul, index) = read_catalog(context, 0).await?;
         let mut next = Box::pin(read_catalog(context, index));
-        while !self.pass(context, &mut consul).await? {
+        while !self.reconcile(context, &mut consul).await? {
             if let (Some(result), ()) =
                 join(unless(sleep(host, INTERVAL_MAX), &mut next), sleep(host, INTERVAL_MIN)).await
             {
@@ -111,17 +116,17 @@ impl Mirror {
     }
 
     /// One comparison. Returns whether it has written to Consul.
-    pub(super) async fn pass<H: Host>(
+    pub(super) async fn reconcile<H: Host>(
         &mut self,
         context: &Context<'_, H>,
-        consul: &mut Side,
+        consul: &mut ClusterState,
     ) -> Result<bool, BridgeError> {
-        let begun = context.host.now();
+        let started = context.host.now();
         consul.members = read_members(context).await?;
         let lictor = read_lictor(context).await?;
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
         let Plan { mut actions, machines, mut problems } =
-            context.consul.compute(|| self.planner.plan(consul, &lictor, begun, is_confirmed));
+            context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
         let former = std::mem::take(&mut self.accepted);
         actions.retain_mut(|(cluster, _, action)| {
             let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };
@@ -140,7 +145,7 @@ impl Mirror {
         context.report("mirror", Ok(problems));
         let mut findings = context.state.findings();
         findings.machines = Some(machines);
-        findings.compared = Some(begun);
+        findings.compared = Some(started);
         findings.blockers = Some(blockers);
         findings.warning = warning;
         Ok(!accepted.is_empty())
@@ -194,16 +199,17 @@ async fn act<H: Host>(
     match (cluster, action) {
         (Cluster::Consul, Action::Prune(node)) => error = consul.prune(&node).await.err().map(Into::into),
         (Cluster::Lictor, Action::Prune(node)) => {
-            drop(host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await)
+            let _ = host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await;
         }
         (_, Action::EndSessions(node)) => error = end_sessions(context, &node).await.err().map(Into::into),
         (_, Action::Write(writes)) => {
             for write in writes {
-                // Its successor may be what was refused.
+                // The check that replaces this one may be the write that was refused.
                 if error.is_some() && matches!(write, Command::Deregister(Deregister::Check(..))) {
                     continue;
                 }
-                let result = match (cluster == Cluster::Consul).then(|| request(&write)).flatten() {
+                let consul_request = if cluster == Cluster::Consul { request(&write) } else { None };
+                let result = match consul_request {
                     Some((path, body)) => {
                         consul.put(path, &body).await.map(|()| accepted.push(write)).map_err(Into::into)
                     }

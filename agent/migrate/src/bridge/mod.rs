@@ -32,7 +32,7 @@ const LOG: &str = "lictor_agent::runtime";
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Of one part of the bridge.
+/// Maximum number of problems that one task of the bridge reports.
 const PROBLEMS_MAX: usize = 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ enum BridgeError {
     Snapshot(#[from] crate::snapshot::Error),
 }
 
-/// One phase at one leader.
+/// The state of the bridge during one phase on one leader.
 struct Context<'a, H> {
     host: &'a H,
     bridge: Arc<Bridge>,
@@ -59,15 +59,16 @@ struct Context<'a, H> {
 }
 
 pub async fn run<H: Host>(host: &H, state: &State) {
-    let (Some(state), conditions) = (state.bridge(), state.conditions()) else { return };
-    let duty = || {
+    let conditions = state.conditions();
+    let Some(state) = state.bridge() else { return };
+    let current_bridge = || {
         let view = host.view();
         let term = view.leading.then(|| (view.epoch, view.store.last_restore()));
         view.store.bridge().map(|bridge| (Arc::clone(bridge), term))
     };
     loop {
         let leadership = host.leadership();
-        let current = duty();
+        let current = current_bridge();
         let Some((consul, bridge, term)) =
             current.clone().and_then(|(bridge, term)| Some((Consul::of(host, &bridge)?, bridge, term)))
         else {
@@ -75,7 +76,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
             continue;
         };
         let changed = async {
-            while duty() == current {
+            while current_bridge() == current {
                 sleep(host, POLL_INTERVAL).await;
             }
         };
@@ -105,12 +106,12 @@ impl<H: Host> Context<'_, H> {
         }
     }
 
-    /// Replaces the problems of one part.
-    fn report(&self, part: &str, result: Result<Vec<String>, BridgeError>) {
+    /// Replaces the problems of one task.
+    fn report(&self, task: &str, result: Result<Vec<String>, BridgeError>) {
         let mut problems = result.unwrap_or_else(|error| vec![error.to_string()]);
         problems.truncate(PROBLEMS_MAX);
         let mut findings = self.state.findings();
-        findings.problems.insert(part.to_owned(), problems);
+        findings.problems.insert(task.to_owned(), problems);
         let detail = Some(findings.all_problems().join("; ")).filter(|detail| !detail.is_empty());
         self.conditions.set(
             Source::Bridge,
@@ -127,8 +128,8 @@ impl<H: Host> Context<'_, H> {
         }
     }
 
-    /// It has no effect in a later phase.
-    async fn step(&self, command: BridgeCommand) -> Result<(), BridgeError> {
+    /// Writes a command of the bridge, which has no effect if the phase has changed meanwhile.
+    async fn write_in_phase(&self, command: BridgeCommand) -> Result<(), BridgeError> {
         self.write(Command::Bridge(Some(self.bridge.index()), command)).await
     }
 }

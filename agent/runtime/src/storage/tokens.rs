@@ -17,7 +17,7 @@ const REMEDY: &str = "mend it, or remove it and set the tokens again: set-agent-
 
 /// Why the file of tokens cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TokenFileError {
+pub enum TokenFileError {
     #[error("{}: {cause}; {REMEDY}", path.display())]
     Read { path: PathBuf, cause: io::Error },
     /// Has only the line, since the parser's error may quote a token.
@@ -36,7 +36,8 @@ pub struct TokenFile {
 
 impl TokenFile {
     /// Reads the tokens in this data directory.
-    pub(crate) fn load(data_dir: &Path) -> Result<Self, TokenFileError> {
+    #[doc(hidden)]
+    pub fn load(data_dir: &Path) -> Result<Self, TokenFileError> {
         let path = data_dir.join(FILE);
         let mut tokens: BTreeMap<String, String> = match std::fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text)

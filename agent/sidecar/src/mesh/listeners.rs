@@ -1,13 +1,13 @@
 //! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
 
 use super::exposed::{Exposed, ExposedConfig};
-use super::inbound::{HttpRules, Inbound, InboundConfig};
+use super::inbound::{HttpSettings, Inbound, InboundConfig};
 use super::intentions::Policy;
 use super::outbound::{Outbound, OutboundConfig};
 use super::routes::{RouteTable, http_version};
 use super::targets::{Target, Targets, listing, local_listing, local_target};
 use crate::error::Error;
-use crate::proxy::{self, Credentials, Handling, Proxy, Stream};
+use crate::proxy::{self, Credentials, ForwardingPolicy, Proxy, Stream};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use arc_swap::ArcSwap;
 use http::Version;
@@ -57,7 +57,9 @@ struct Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.task.iter().for_each(AbortHandle::abort);
+        if let Some(task) = &self.task {
+            task.abort();
+        }
         if let Handler::Exposed(exposed) = &self.handler {
             exposed.0.store(None);
         }
@@ -132,12 +134,8 @@ impl<'a> Listeners<'a> {
             };
             match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
-                    listener.task = Some(
-                        self.proxy
-                            .runtime
-                            .spawn(accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers)))
-                            .abort_handle(),
-                    );
+                    let accepting = accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers));
+                    listener.task = Some(self.proxy.runtime.spawn(accepting).abort_handle());
                     tracing::info!("{purpose} is at {address}");
                 }
                 Err(error) => result = result.and(Err(error)),
@@ -235,8 +233,8 @@ impl<'a> Listeners<'a> {
         let target = local_target(listen, Protocol::Http, None);
         let local = self.targets.update(target, local_listing(registration, path.local_path_port));
         let version = http_version(&path.protocol.to_ascii_lowercase()).or(Some(Version::HTTP_11));
-        let handling = Arc::new(Handling { version, ..Handling::DEFAULT });
-        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), clients, local, handling })));
+        let forwarding = Arc::new(ForwardingPolicy { version, ..ForwardingPolicy::DEFAULT });
+        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), clients, local, forwarding })));
         Handler::Exposed(exposed)
     }
 
@@ -251,7 +249,9 @@ impl<'a> Listeners<'a> {
     }
 
     fn deny_inbound(&self) {
-        self.inbound.iter().for_each(|inbound| inbound.deny_all());
+        if let Some(inbound) = &self.inbound {
+            inbound.deny_all();
+        }
     }
 
     fn inbound_config(
@@ -272,8 +272,8 @@ impl<'a> Listeners<'a> {
         let registration = &*snapshot.registration;
         InboundConfig {
             local: self.targets.update(target, local_listing(registration, registration.proxy.local_service_port)),
-            http: version.map(|_| Arc::new(Handling { version, timeout, ..Handling::DEFAULT })),
-            rules: HttpRules::new(&snapshot.mesh, positive(settings.max_request_headers_kb)),
+            http: version.map(|_| Arc::new(ForwardingPolicy { version, timeout, ..ForwardingPolicy::DEFAULT })),
+            rules: HttpSettings::new(&snapshot.mesh, positive(settings.max_request_headers_kb)),
             policy: Arc::clone(policy),
             connections_max: positive(settings.max_inbound_connections).unwrap_or(u64::MAX),
         }
@@ -289,7 +289,7 @@ async fn accept(listener: Arc<TcpListener>, handler: Handler, workers: Arc<proxy
                 workers.spawn(socket, |socket| inbound.serve(socket, address, Arc::clone(&buffers)))
             }
             Handler::Outbound(outbound) => workers.spawn(socket, |socket| outbound.serve(socket, Arc::clone(&buffers))),
-            Handler::Exposed(exposed) if !exposed.admits(address.ip()) => {}
+            Handler::Exposed(exposed) if !exposed.allows(address.ip()) => {}
             Handler::Exposed(exposed) => {
                 workers.spawn(socket, |socket| proxy::serve_http(Stream::plain(socket), exposed, Arc::clone(&buffers)));
             }

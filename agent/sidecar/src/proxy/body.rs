@@ -16,22 +16,22 @@ pub(super) const BUFFER_MAX: u64 = 64 << 10;
 /// A body that takes longer is streamed.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Smaller pieces are written at once.
-const COUNTED_MIN: usize = 4096;
+/// Smaller chunks are written at once, and so are not tracked as undelivered.
+const TRACKED_MIN: usize = 4096;
 
-/// A piece that hyper has taken, and not yet written.
-struct CountedPiece {
+/// A chunk that counts as undelivered until hyper has written and dropped it.
+struct TrackedChunk {
     data: Bytes,
     _undelivered: Undelivered,
 }
 
-impl CountedPiece {
+impl TrackedChunk {
     fn wrap(data: Bytes) -> Bytes {
         Bytes::from_owner(Self { data, _undelivered: Undelivered::new() })
     }
 }
 
-impl AsRef<[u8]> for CountedPiece {
+impl AsRef<[u8]> for TrackedChunk {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
@@ -74,8 +74,10 @@ pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, conte
     let Poll::Ready(frame) = rest.poll_frame(context) else {
         return IdleTimer::poll_expiry(idle, context).map(|()| Some(Err(BodyError::Idle)));
     };
-    idle.iter().for_each(IdleTimer::touch);
-    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(CountedPiece::wrap))))
+    if let Some(idle) = idle {
+        idle.touch();
+    }
+    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(TrackedChunk::wrap))))
 }
 
 /// The part that was read already, followed by the rest.
@@ -175,10 +177,10 @@ impl hyper::body::Body for Body {
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
         if !self.data.is_empty() {
             let data = std::mem::take(&mut self.data);
-            return Poll::Ready(Some(Ok(Frame::data(if data.len() < COUNTED_MIN {
+            return Poll::Ready(Some(Ok(Frame::data(if data.len() < TRACKED_MIN {
                 data
             } else {
-                CountedPiece::wrap(data)
+                TrackedChunk::wrap(data)
             }))));
         }
         if let Some(trailers) = self.trailers.take() {

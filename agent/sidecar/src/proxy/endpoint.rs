@@ -6,6 +6,7 @@ use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
 use crate::options::UpstreamOptions;
+use crate::os;
 use futures_util::future::Either;
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
@@ -25,7 +26,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A request fails if it meets the server's closing of an idle connection, which many servers do after 5 s.
+/// A request fails if the server closes the idle connection at the same moment, which many servers do after 5 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a request that cannot be repeated: gunicorn closes after 2 s, or 1 s if configured so.
 const UNREPEATABLE_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -41,7 +42,6 @@ const IDLE_MAX: usize = 1024;
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 /// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
-#[cfg(target_os = "linux")]
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection, unless the instance allows fewer.
 const STREAMS_MAX: usize = 100;
@@ -51,18 +51,26 @@ pub(crate) struct Endpoint {
     options: UpstreamOptions,
     tls: Option<Arc<Peer>>,
     pool: Mutex<Pool>,
-    /// Held while an HTTP/2 connection is opened, so that concurrent requests share it, or the failure at this time.
+    /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
+    /// cause of the last failure.
     opening: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
 
-/// Reads the instance's current setting.
+/// Returns the instance's current `SETTINGS_MAX_CONCURRENT_STREAMS`, or 0 if it is unknown.
 type StreamLimit = Box<dyn Fn() -> usize + Send + Sync>;
+
+struct IdleConnection {
+    sender: http1::SendRequest<Body>,
+    since: Instant,
+    /// The thread that drives the connection. Only requests on that thread reuse it.
+    thread: ThreadId,
+}
 
 #[derive(Default)]
 struct Pool {
-    /// With the time since which they are idle, oldest first, and the thread that drives them.
-    idle: Vec<(http1::SendRequest<Body>, Instant, ThreadId)>,
-    /// With their limit of streams. Each stream in progress holds a reference.
+    /// HTTP/1 connections, oldest first.
+    idle: Vec<IdleConnection>,
+    /// HTTP/2 connections with their stream limits. Each stream in progress holds a reference to the sender.
     multiplexed: Vec<(Arc<http2::SendRequest<Body>>, StreamLimit)>,
 }
 
@@ -79,9 +87,8 @@ pub(super) enum Sender {
 }
 
 pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
-    // With megabytes waiting in the socket, a slow reader would look idle. Not every kernel has the option.
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(128 << 10);
+    // With megabytes waiting in the socket, a slow reader would look idle.
+    os::tcp::limit_unsent_bytes(socket, 128 << 10);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)
 }
@@ -123,11 +130,11 @@ impl Endpoint {
         }
         let thread = std::thread::current().id();
         // A connection may still be sending the body of its last request.
-        let position = pool.idle.iter().rposition(|(sender, _, owner)| *owner == thread && sender.is_ready())?;
+        let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
             || self.tls.is_some()
-            || clock::now().since(pool.idle[position].1) < UNREPEATABLE_IDLE_TIMEOUT;
-        is_usable.then(|| Sender::Http1(pool.idle.remove(position).0))
+            || clock::now().since(pool.idle[position].since) < UNREPEATABLE_IDLE_TIMEOUT;
+        is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
     }
 
     pub(super) async fn open(&self, version: Version) -> Result<Sender, ConnectError> {
@@ -146,7 +153,7 @@ impl Endpoint {
         {
             let mut pool = self.pool();
             if pool.idle.len() < IDLE_MAX {
-                pool.idle.push((sender, clock::now(), std::thread::current().id()));
+                pool.idle.push(IdleConnection { sender, since: clock::now(), thread: std::thread::current().id() });
             }
         }
     }
@@ -156,7 +163,7 @@ impl Endpoint {
         let now = clock::now();
         let mut pool = self.pool();
         let limit = if self.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
-        pool.idle.retain(|(sender, since, _)| !sender.is_closed() && now.since(*since) < limit);
+        pool.idle.retain(|idle| !idle.sender.is_closed() && now.since(idle.since) < limit);
         let mut is_first = true;
         pool.multiplexed.retain(|(sender, _)| {
             !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1)
@@ -204,8 +211,7 @@ impl Endpoint {
         }
         let stream = self.connect().await.map_err(|error| error.source);
         let stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
-        #[cfg(target_os = "linux")]
-        SockRef::from(stream.socket()).set_tcp_user_timeout(Some(ACKNOWLEDGEMENT_TIMEOUT))?;
+        os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(Some(self.options.ping_interval).filter(|interval| !interval.is_zero()))

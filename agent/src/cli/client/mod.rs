@@ -1,31 +1,32 @@
 //! Requests to an agent.
 
-mod contents;
 mod error;
+mod file_body;
 mod options;
 
 pub(crate) use error::{ClientError, causes};
 pub(crate) use options::{Options, leader_options, options, server_options};
 
 use super::progress::Progress;
-use contents::Contents;
+use crate::cli::os;
 use error::failure;
+use file_body::FileBody;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;
 use lictor_runtime::serve::http::local::LocalApi;
-use options::renamed;
+use options::name_override;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// Longer than an agent holds a call while there is no leader, and longer than a leave may take.
+/// Longer than an agent holds a request while there is no leader, and longer than a leave may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of requests that are followed until the user stops them.
+/// Timeout of requests that stream until the user stops them.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of an answer in bytes. Commands show much less; a value has at most 512 KiB unless configured
+/// Maximum size of a response in bytes. Commands show much less; a value has at most 512 KiB unless configured
 /// otherwise.
 pub(crate) const BODY_MAX: usize = 256 << 20;
 
@@ -42,20 +43,20 @@ pub(crate) fn escape(path: &str) -> String {
     escaped.collect()
 }
 
-/// How a followed answer ended.
+/// How a streamed response ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     Interrupted,
     /// The agent ended it, or the connection was lost.
     Remote,
     /// The reader of this program's output has gone.
-    NobodyReads,
+    OutputClosed,
 }
 
 /// A client for one agent, with its own runtime.
 pub(crate) struct Client {
     options: Options,
-    /// What the token file has had since the start.
+    /// The latest token from the token file, if that has changed since the start.
     new_token: std::sync::Mutex<Option<String>>,
     http: reqwest::Client,
     /// Replaces the network for [`Client::send`] inside an agent.
@@ -64,7 +65,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(options: Options) -> Result<Self, ClientError> {
+    pub(crate) fn new(mut options: Options) -> Result<Self, ClientError> {
         lictor_pki::install_provider();
         let broken = |problem: String| ClientError::Option { option: "-http-addr", problem };
         let mut builder = reqwest::Client::builder()
@@ -75,10 +76,10 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")));
         if let Some(path) = &options.unix {
-            builder = builder.unix_socket(path.as_path());
+            builder = os::net::use_unix_socket(builder, path);
         }
-        let mut options = options;
-        if let Some((base, name, addresses)) = renamed(&options)? {
+
+        if let Some(options::NameOverride { base, name, addresses }) = name_override(&options)? {
             builder = builder.resolve_to_addrs(&name, &addresses);
             options.base = base;
         }
@@ -95,8 +96,8 @@ impl Client {
         self.local = Some(api);
     }
 
-    /// Sends one request. Any status counts as an answer.
-    pub(crate) fn ask(
+    /// Sends one request and waits for the response. An error status is not an `Err`.
+    pub(crate) fn send_blocking(
         &self,
         method: reqwest::Method,
         path: &str,
@@ -106,7 +107,7 @@ impl Client {
         self.block_on(self.send(method, path, query, body))
     }
 
-    /// As [`Client::ask`], but asynchronous.
+    /// As [`Client::send_blocking`], but asynchronous.
     pub(crate) async fn send(
         &self,
         method: reqwest::Method,
@@ -128,7 +129,7 @@ impl Client {
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
                 let cause = format!("it is longer than {BODY_MAX} bytes");
-                return Err(ClientError::Form { address, cause });
+                return Err(ClientError::Decode { address, cause });
             }
             body.extend_from_slice(&chunk);
         }
@@ -136,42 +137,42 @@ impl Client {
         Ok(Response::new(response.status().as_u16(), headers, body))
     }
 
-    /// Sends a GET whose answer is read piece by piece, without a timeout.
+    /// Sends a GET whose response is read in chunks, without a timeout.
     pub(crate) async fn open(&self, path: &str, query: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let request = self.request(reqwest::Method::GET, path, query).timeout(FOREVER);
         succeeded(request.send().await.map_err(|error| failure(&self.options.address(), &error))?).await
     }
 
-    /// The next piece of a response of [`Client::open`]; `None` at its end.
-    pub(crate) async fn piece(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
+    /// The next chunk of a response of [`Client::open`]; `None` at its end.
+    pub(crate) async fn chunk(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
         response.chunk().await.map_err(|error| failure(&self.options.address(), &error))
     }
 
-    /// Passes on the answer of a GET piece by piece, until it ends, the reader has gone, or Ctrl-C is pressed.
-    pub(crate) fn follow(
+    /// Streams the response of a GET to `show`, until it ends, `show` fails, or Ctrl-C is pressed.
+    pub(crate) fn stream(
         &self,
         path: &str,
         query: &[(&str, String)],
         mut show: impl FnMut(&[u8]) -> std::io::Result<()>,
-    ) -> Result<End, ClientError> {
+    ) -> Result<StreamEnd, ClientError> {
         self.runtime.block_on(async {
-            let followed = async {
+            let streamed = async {
                 let mut response = self.open(path, query).await?;
-                while let Ok(Some(piece)) = response.chunk().await {
-                    if show(&piece).is_err() {
-                        return Ok(End::NobodyReads);
+                while let Ok(Some(chunk)) = response.chunk().await {
+                    if show(&chunk).is_err() {
+                        return Ok(StreamEnd::OutputClosed);
                     }
                 }
-                Ok(End::Remote)
+                Ok(StreamEnd::Remote)
             };
             tokio::select! {
-                end = followed => end,
-                _ = tokio::signal::ctrl_c() => Ok(End::Interrupted),
+                end = streamed => end,
+                _ = tokio::signal::ctrl_c() => Ok(StreamEnd::Interrupted),
             }
         })
     }
 
-    /// Reads the whole answer of a GET, piece by piece.
+    /// Passes the whole response of a GET to `take`, in chunks.
     pub(crate) fn fetch(
         &self,
         path: &str,
@@ -182,8 +183,8 @@ impl Client {
         let broken = |error: std::io::Error| ClientError::Broken { address: address.clone(), cause: cause(&error) };
         self.runtime.block_on(async {
             let mut response = self.open(path, query).await?;
-            while let Some(piece) = self.piece(&mut response).await? {
-                take(&piece).map_err(broken)?;
+            while let Some(chunk) = self.chunk(&mut response).await? {
+                take(&chunk).map_err(broken)?;
             }
             Ok(())
         })
@@ -198,11 +199,11 @@ impl Client {
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
         let address = self.options.address();
-        let body = reqwest::Body::wrap(Contents { file, left: size, progress });
+        let body = reqwest::Body::wrap(FileBody { file, left: size, progress });
         let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
             let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
-            // The status has told the outcome.
+            // The status already means success, so a body that cannot be read is no error.
             Ok((response.headers().clone(), response.bytes().await.unwrap_or_default().into()))
         })
     }
@@ -270,21 +271,21 @@ impl Client {
         format!("{}{path}{mark}{query}", self.options.base)
     }
 
-    /// Sends a request that must be answered with 200.
-    pub(crate) fn expect(
+    /// Sends a request and returns the body. Any status other than 200 is an error.
+    pub(crate) fn send_ok(
         &self,
         method: reqwest::Method,
         path: &str,
         query: &[(&str, String)],
         body: Vec<u8>,
     ) -> Result<Vec<u8>, ClientError> {
-        let answer = self.ask(method, path, query, body)?;
-        if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
+        let response = self.send_blocking(method, path, query, body)?;
+        if response.status == 200 { Ok(response.body.into()) } else { Err(response.into()) }
     }
 
-    /// A GET whose answer is JSON.
+    /// A GET whose response is JSON.
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T, ClientError> {
-        let body = self.expect(reqwest::Method::GET, path, query, Vec::new())?;
+        let body = self.send_ok(reqwest::Method::GET, path, query, Vec::new())?;
         self.parse(&body)
     }
 
@@ -301,12 +302,12 @@ impl Client {
     }
 
     pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {
-        serde_json::from_slice(body).map_err(|error| self.strange(&error))
+        serde_json::from_slice(body).map_err(|error| self.decode_error(&error))
     }
 
-    /// The error for an answer in an unexpected form.
-    pub(crate) fn strange(&self, error: &serde_json::Error) -> ClientError {
-        ClientError::Form { address: self.options.address(), cause: error.to_string() }
+    /// The error for a response that cannot be decoded.
+    pub(crate) fn decode_error(&self, error: &serde_json::Error) -> ClientError {
+        ClientError::Decode { address: self.options.address(), cause: error.to_string() }
     }
 
     /// The agent's IP address, if it was given as one.

@@ -2,7 +2,8 @@
 //! that it would join.
 
 use super::report::{Finding, Report};
-use crate::cli::{agent, host, watches};
+use crate::cli::os::{self, host};
+use crate::cli::{agent, watches};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};
@@ -14,7 +15,6 @@ use lictor_runtime::net::sockets::Sockets;
 use lictor_runtime::net::{gossip, join};
 use lictor_runtime::storage::{datadir, keyring, tokens};
 use lictor_runtime::tls::{self, Tls};
-use nix::unistd::{AccessFlags, access};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +31,9 @@ pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
         None => Ok(config),
     });
     let config = loaded.inspect_err(|error| report.add(refused(error))).ok()?;
-    watches::read(&config).err().into_iter().for_each(|error| report.add(refused(&error)));
+    if let Err(error) = watches::read(&config) {
+        report.add(refused(&error));
+    }
     report.notes.extend(config.warnings.iter().map(|warning| format!("Configuration: {warning}")));
     Some(config)
 }
@@ -41,15 +43,21 @@ fn refused(error: &impl ToString) -> Finding {
     Finding::critical(kind.name(), kind.title(), error.to_string(), "Correct it. No agent starts with it.")
 }
 
-/// A running agent reports most of this itself, and holds the ports.
+/// If an agent is running, most checks are skipped: it reports these problems itself, and holds the ports.
 pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Report) {
     lictor_pki::install_provider();
     report.node.clone_from(&config.node_name);
     let tls = certificates(config, report);
     let dir = config.data_dir.as_deref();
-    dir.and_then(conditions::of_disk).into_iter().for_each(|condition| report.confirm(condition));
+    if let Some(condition) = dir.and_then(conditions::of_disk) {
+        report.confirm(condition);
+    }
     let used_dir = dir.filter(|dir| datadir::is_in_use(dir));
-    used_dir.into_iter().flat_map(conditions::saved).for_each(|condition| report.confirm(condition));
+    if let Some(dir) = used_dir {
+        for condition in conditions::saved(dir) {
+            report.confirm(condition);
+        }
+    }
     if is_running {
         if used_dir.is_none() && report.findings.iter().any(|finding| finding.cause == WireTrouble::DETAIL_HIDDEN) {
             report.unexamined("The details in the agent's data directory: name it, and run this as the agent's user.");
@@ -59,7 +67,9 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     if used_dir.is_some() {
         report.notes.push("An agent runs in the data directory. Its HTTP API may have another address.".to_owned());
     } else {
-        dir.into_iter().for_each(|dir| data_directory(dir, report));
+        if let Some(dir) = dir {
+            data_directory(dir, report);
+        }
         ports(config, report);
     }
     advertised_address(config, report);
@@ -76,9 +86,13 @@ fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
     let conditions = tls.conditions();
     // An expired certificate also has the defect that peers refuse it.
     if conditions.is_empty() {
-        tls::problems(&config.tls).into_iter().for_each(|defect| report.add(unusable(defect)));
+        for defect in tls::problems(&config.tls) {
+            report.add(unusable(defect));
+        }
     }
-    conditions.into_iter().for_each(|condition| report.confirm(condition));
+    for condition in conditions {
+        report.confirm(condition);
+    }
     Some(tls)
 }
 
@@ -86,9 +100,9 @@ fn data_directory(dir: &Path, report: &mut Report) {
     report.unexamined("Whether the files in the data directory are intact. The agent checks them when it starts, and logs the remedy.");
     // The agent creates what is missing.
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
-    let problem = match access(existing, AccessFlags::W_OK | AccessFlags::X_OK) {
+    let problem = match os::fs::check_writable(existing) {
         _ if !existing.is_dir() => "is not a directory".to_owned(),
-        Err(errno) => format!("is not writable for this user: {}", cause(&errno.into())),
+        Err(error) => format!("is not writable for this user: {}", cause(&error)),
         Ok(()) => return,
     };
     let remedy =
@@ -131,8 +145,9 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
     }
     report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");
     let mut own = config.acl.tokens.clone();
-    match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::Kept::open).transpose() {
-        Ok(saved) => saved.into_iter().for_each(|saved| saved.apply(&mut own)),
+    match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::TokenFile::load).transpose() {
+        Ok(Some(saved)) => saved.apply(&mut own),
+        Ok(None) => {}
         Err(problem) => return report.unexamined(format!("The agent's tokens: {problem}")),
     }
     if own.for_agent().reveal().is_empty() {
@@ -157,8 +172,8 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
     if names.is_empty() {
         return Vec::new();
     }
-    let mut addresses = join::resolve(&names, config.ports.serf_lan).await.unwrap_or_else(|problem| {
-        report.confirm(Condition::new(ConditionKind::NoServers, problem));
+    let mut addresses = join::resolve(&names, config.ports.serf_lan).await.unwrap_or_else(|error| {
+        report.confirm(Condition::new(ConditionKind::NoServers, error.to_string()));
         Vec::new()
     });
     addresses.retain(|address| *address != SocketAddr::new(config.addresses.advertise, config.ports.serf_lan));
@@ -192,7 +207,11 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
 
 fn inquiry(config: &Resolved) -> Result<Inquiry, String> {
     let seed = datadir::random().map_err(|error| cause(&error))?;
-    let keys = if config.gossip_plaintext().outgoing { Vec::new() } else { keyring::peek(config)? };
+    let keys = if config.gossip_plaintext().outgoing {
+        Vec::new()
+    } else {
+        keyring::peek(config).map_err(|error| error.to_string())?
+    };
     Inquiry::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
 }
 
@@ -203,15 +222,15 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
     if let Some(introduction) = config.auto_config.introduction.as_ref().filter(|_| config.join.retry_join.is_empty()) {
         match join::resolve(&introduction.servers, port).await {
             Ok(addresses) => servers = addresses,
-            Err(problem) => return report.confirm(Condition::new(ConditionKind::NoServers, problem)),
+            Err(error) => return report.confirm(Condition::new(ConditionKind::NoServers, error.to_string())),
         }
     }
     servers.truncate(MEMBERS_MAX);
     for server in &servers {
         match tokio::time::timeout(TIMEOUT, tls.connect_from(Some(config.addresses.bind), *server, false)).await {
-            Ok(Ok(Some(_))) => return,
-            Ok(Err(reason)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, reason)),
-            Ok(Ok(None)) | Err(_) => {}
+            Ok(Ok(_stream)) => return,
+            Ok(Err(tls::ConnectError::Unreachable(_))) | Err(_) => {}
+            Ok(Err(error)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, error.to_string())),
         }
     }
     if let Some(first) = servers.first() {

@@ -1,14 +1,14 @@
 //! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
 
 use crate::cli::client::{Client, ClientError};
+use crate::cli::os;
 use crate::cli::progress::Progress;
-use crate::cli::verb::Failure;
+use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, BufReader, Seek as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,36 +32,36 @@ pub(super) enum SaveError {
     Verify { path: PathBuf, source: snapshot::Error },
 }
 
-impl From<SaveError> for Failure {
+impl From<SaveError> for CommandError {
     fn from(error: SaveError) -> Self {
         match error {
-            SaveError::Request(error) => Self::doing("Error requesting snapshot")(error),
+            SaveError::Request(error) => Self::context("Error requesting snapshot")(error),
             other => Self::Refused(other.to_string()),
         }
     }
 }
 
 /// A private file that is removed with this value, unless it was renamed.
-pub(super) struct Unverified(PathBuf);
+pub(super) struct UnverifiedFile(PathBuf);
 
-impl Unverified {
+impl UnverifiedFile {
     pub(super) fn create(target: &Path) -> io::Result<(Self, File)> {
         let mut path = target.as_os_str().to_owned();
         path.push(UNVERIFIED);
         // A leftover may be a link, or readable by others.
         let _ = fs::remove_file(&path);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        let file = os::fs::private_options().read(true).write(true).create_new(true).open(&path)?;
         Ok((Self(path.into()), file))
     }
 
     fn rename(self, target: &Path) -> io::Result<()> {
         fs::rename(&self.0, target)?;
         // A directory that may only be written cannot be opened.
-        File::open(target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync_all())
+        os::fs::Directory::open(&target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync())
     }
 }
 
-impl Drop for Unverified {
+impl Drop for UnverifiedFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
@@ -75,12 +75,12 @@ pub(super) async fn save(
     progress: &Progress,
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
-    let (unverified, mut file) = Unverified::create(path).map_err(unwritten)?;
+    let (unverified, mut file) = UnverifiedFile::create(path).map_err(unwritten)?;
     let mut response = client.open("/v1/snapshot", query).await?;
     let may_be_outdated = may_be_outdated(response.headers());
-    while let Some(piece) = client.piece(&mut response).await? {
-        progress.inc(piece.len() as u64);
-        file.write_all(&piece).map_err(unwritten)?;
+    while let Some(chunk) = client.chunk(&mut response).await? {
+        progress.inc(chunk.len() as u64);
+        file.write_all(&chunk).map_err(unwritten)?;
     }
     // On another thread, since a large file takes longer than a session lives without renewal.
     let verified = tokio::task::spawn_blocking(move || {

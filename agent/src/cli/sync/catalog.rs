@@ -19,7 +19,7 @@ const SESSION_CHECK: &str = "kubernetes-sync";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CatalogError {
-    #[error("{}", .0.with_rule())]
+    #[error("{}", .0.message_with_missing_rule())]
     Request(#[from] ClientError),
     #[error("the node {0} was not created by a Kubernetes sync: choose another -node-name")]
     ForeignNode(String),
@@ -70,7 +70,7 @@ struct OperationError {
 pub(super) struct Catalog<'a> {
     pub(super) client: &'a Client,
     pub(super) settings: &'a Settings,
-    /// Of the lock, once it is held. The servers refuse the writes of a former holder.
+    /// The lock's sequencer, once it is held. With it, the servers refuse the writes of a former holder.
     pub(super) sequencer: Option<&'a str>,
 }
 

@@ -67,10 +67,11 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// Those that DNS would list for a token with these permissions.
-    pub fn of(target: &Target, instances: &[Instance], settings: &Settings, may: &dyn Authorizer) -> Self {
-        let visible =
-            instances.iter().filter(|one| may.service_read(&one.service.name) && may.node_read(&one.node.name));
+    /// The endpoints that DNS would list for a token with these permissions.
+    pub fn of(target: &Target, instances: &[Instance], settings: &Settings, permissions: &dyn Authorizer) -> Self {
+        let visible = instances
+            .iter()
+            .filter(|one| permissions.service_read(&one.service.name) && permissions.node_read(&one.node.name));
         let selected = target.select(visible.cloned(), settings);
         let count = selected.len();
         let mut usable: Vec<_> =

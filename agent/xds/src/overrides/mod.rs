@@ -2,12 +2,12 @@
 
 mod json;
 
-use crate::ext_authz::InvalidExtension;
+use crate::ext_authz::ExtensionError;
 use crate::generator::Generator;
 use crate::proto::Named;
 use crate::proto::cluster::Cluster;
 use crate::proto::listener::{Filter, FilterChain, HttpConnectionManager, Listener};
-use crate::resources::{Encoded, Kind};
+use crate::resources::{EncodedResource, Kind};
 use bytes::Bytes;
 use lictor_catalog::mesh::{is_http, or};
 use lictor_mesh::{EXT_AUTHZ, Inbound, Leaf, Outbound};
@@ -32,7 +32,7 @@ pub(crate) enum OverrideError {
     #[error("an unsupported extension denies this proxy's traffic")]
     Denied,
     #[error("{EXT_AUTHZ} is invalid: {0}")]
-    Extension(#[from] InvalidExtension),
+    Extension(#[from] ExtensionError),
 }
 
 pub(crate) fn tracing(text: &str) -> Result<Bytes, OverrideError> {
@@ -41,7 +41,10 @@ pub(crate) fn tracing(text: &str) -> Result<Bytes, OverrideError> {
 
 /// The messages in a field, without creating an absent one.
 fn children<'a>(message: &'a mut DynamicMessage, field: &str) -> Vec<&'a mut DynamicMessage> {
-    match message.has_field_by_name(field).then(|| message.get_field_by_name_mut(field)).flatten() {
+    if !message.has_field_by_name(field) {
+        return Vec::new();
+    }
+    match message.get_field_by_name_mut(field) {
         Some(Value::List(items)) => items.iter_mut().filter_map(Value::as_message_mut).collect(),
         one => one.and_then(Value::as_message_mut).into_iter().collect(),
     }
@@ -73,13 +76,13 @@ impl Generator<'_> {
         }
     }
 
-    fn add_override(&mut self, kind: Kind, message: &DynamicMessage) -> Result<&mut Encoded, OverrideError> {
+    fn add_override(&mut self, kind: Kind, message: &DynamicMessage) -> Result<&mut EncodedResource, OverrideError> {
         let name = Some(string(message, "name"))
             .filter(|name| !name.is_empty() && !self.resources.all(kind).contains_key(name));
         let encoded = self.add(
             kind,
             &name.ok_or(OverrideError::Missing("a name of its own"))?,
-            Encoded::raw(kind.name(), message.encode_to_vec()),
+            EncodedResource::raw(kind.name(), message.encode_to_vec()),
         );
         encoded.origin = "an envoy_*_json setting of the proxy".to_owned();
         encoded.restricts = true;
@@ -91,7 +94,7 @@ impl Generator<'_> {
         &mut self,
         text: &str,
         inbound: Option<&Inbound>,
-    ) -> Result<&mut Encoded, OverrideError> {
+    ) -> Result<&mut EncodedResource, OverrideError> {
         let mut listener = self.parse_override(Listener::NAME, text)?;
         let mut count = 0;
         for field in ["filter_chains", "default_filter_chain"] {
@@ -111,10 +114,12 @@ impl Generator<'_> {
     fn guard_chain(&mut self, chain: &mut DynamicMessage, inbound: Option<&Inbound>) -> Result<(), OverrideError> {
         let protocol = &self.settings.protocol;
         let manager = http_manager(chain).filter(|_| inbound.is_none() || is_http(protocol));
-        // It stands for the author's filters, before which the others are inserted.
+        // A placeholder for the author's filters, before which the others are inserted.
         let mut filters = vec![Filter::default()];
         match inbound {
-            Some(inbound) => self.guard_inbound(&mut filters, "public_listener", manager.is_some(), inbound),
+            Some(inbound) => {
+                self.add_inbound_authorization(&mut filters, "public_listener", manager.is_some(), inbound)
+            }
             None => self.add_authorization(&mut filters, "outbound", manager.is_some())?,
         }
         filters.pop();
@@ -122,7 +127,9 @@ impl Generator<'_> {
             // Protobuf merges what is concatenated: lists are joined, and the last other value applies.
             let first = HttpConnectionManager { http_filters: filters, ..HttpConnectionManager::default() };
             let mut last = HttpConnectionManager::default();
-            inbound.into_iter().for_each(|_| self.normalize_requests(&mut last));
+            if inbound.is_some() {
+                self.normalize_requests(&mut last);
+            }
             *manager = [&first.encode_to_vec()[..], manager, &last.encode_to_vec()].concat().into();
         } else if let Some(own) = chain.get_field_by_name_mut("filters").and_then(Value::as_list_mut) {
             for filter in filters.iter().rev() {
@@ -149,9 +156,8 @@ impl Generator<'_> {
         let Some((outbound, leaf)) = upstream else { return self.add_override(Kind::Cluster, &cluster).map(drop) };
         let ((id, target), instances) =
             outbound.chain.targets.iter().zip(outbound.instances.values()).next().ok_or(OverrideError::Chain)?;
-        ["transport_socket", "transport_socket_matches"]
-            .into_iter()
-            .for_each(|field| cluster.clear_field_by_name(field));
+        cluster.clear_field_by_name("transport_socket");
+        cluster.clear_field_by_name("transport_socket_matches");
         cluster.transcode_from(&Cluster {
             transport_socket: Some(self.outbound_tls(leaf, target)),
             ..Cluster::default()

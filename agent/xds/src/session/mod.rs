@@ -10,7 +10,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
-use crate::generator::given;
+use crate::generator::non_default;
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::DeltaDiscoveryResponse;
 use crate::request::{BadRequest, Request, frame};
@@ -61,7 +61,7 @@ impl Session {
         self.subscriptions.iter_mut().for_each(Subscription::tick);
     }
 
-    /// Those that last.
+    /// The rejections that are not resolved yet.
     pub fn rejections(&self) -> impl Iterator<Item = &Rejection> {
         self.subscriptions.iter().flat_map(Subscription::rejections)
     }
@@ -74,7 +74,7 @@ impl Session {
 
     /// The response that removes those listeners, if it has any. It has only names that the proxy has sent.
     pub fn close_to_clients(&mut self) -> Option<Bytes> {
-        let removed_resources = given(self.subscriptions[Kind::Listener as usize].with_intentions())?;
+        let removed_resources = non_default(self.subscriptions[Kind::Listener as usize].with_intentions())?;
         Some(frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() })))
     }
 
@@ -107,7 +107,7 @@ impl Session {
         [Kind::Cluster, Kind::Endpoints, Kind::Filter].into_iter().find_map(|kind| self.send(kind, Scope::All))
     }
 
-    /// Whether the proxy has answered everything about these resources and their children.
+    /// Whether the proxy has acknowledged or rejected all responses for these resources and their children.
     fn is_settled(&self, kind: Kind) -> bool {
         let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
         let parents = &self.subscriptions[kind as usize];

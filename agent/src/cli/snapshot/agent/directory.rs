@@ -1,11 +1,11 @@
 //! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
 //! save began. Files with other names are never touched.
 
-use crate::cli::snapshot::download::{UNVERIFIED, Unverified};
+use crate::cli::os;
+use crate::cli::snapshot::download::{UNVERIFIED, UnverifiedFile};
 use lictor_base::cause::cause;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 const NANOS_PER_MS: u64 = 1_000_000;
@@ -40,14 +40,14 @@ impl<'a> Directory<'a> {
 
     /// The path for a new snapshot. It sorts last even if the clock was set back, so retention removes it last.
     pub(super) fn next_path(&self, now_ms: u64) -> Result<PathBuf, DirectoryError> {
-        DirBuilder::new().recursive(true).mode(0o700).create(self.0).map_err(failed("create", self.0))?;
+        os::fs::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
         let after_newest = self.ids("")?.last().map_or(0, |id| id + 1);
         Ok(self.path(after_newest.max(now_ms.saturating_mul(NANOS_PER_MS)), ""))
     }
 
     /// Tests whether a file can be written.
     pub(super) fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
-        let written = Unverified::create(&self.next_path(now_ms)?)
+        let written = UnverifiedFile::create(&self.next_path(now_ms)?)
             .and_then(|(_removed, mut file)| file.write_all(&vec![0; PROBE_BYTES]).and_then(|()| file.sync_all()));
         written.map_err(failed("write to", self.0))
     }
@@ -63,7 +63,7 @@ impl<'a> Directory<'a> {
         self.remove(self.ids(UNVERIFIED)?.into_iter().filter(|id| id / NANOS_PER_MS < before_ms), UNVERIFIED)
     }
 
-    /// One file that cannot be removed does not keep the others.
+    /// Continues with the other files if one cannot be removed.
     fn remove(&self, ids: impl Iterator<Item = u64>, suffix: &str) -> Result<(), DirectoryError> {
         let mut result = Ok(());
         for path in ids.map(|id| self.path(id, suffix)) {
