@@ -1,6 +1,8 @@
 //! Settings that have no field in [`Resolved`], because a new field would break programs that build or destructure it.
 
+use super::entries::MeshBootstrap;
 use super::settings::Settings;
+use super::wan::WanConfig;
 use super::{GrpcConfig, Host, MonitorConfig, Resolved, dns};
 use lictor_gossip::Plaintext;
 use lictor_local::PortRanges;
@@ -22,6 +24,8 @@ pub struct Options {
     discovery_max_stale: Duration,
     use_cache: bool,
     monitor: MonitorConfig,
+    wan: WanConfig,
+    mesh: MeshBootstrap,
 }
 
 impl Options {
@@ -32,6 +36,8 @@ impl Options {
             recursors: dns::recursor_entries(settings, host, &mut Vec::new()),
             // An invalid block has been refused by now.
             monitor: MonitorConfig::read(settings).unwrap_or_default(),
+            wan: WanConfig::read(settings, host, config, &mut Vec::new()),
+            mesh: MeshBootstrap::read(settings.0),
             ..Self::from_keys(config, |key| settings.0.get(key).map(|leaf| &leaf.value))
         }
     }
@@ -49,6 +55,8 @@ impl Options {
             grpc: GrpcConfig::default(),
             recursors: Vec::new(),
             monitor: MonitorConfig::default(),
+            wan: WanConfig::defaults(config),
+            mesh: MeshBootstrap::default(),
             proxy_ports: PortRanges {
                 sidecars: range("ports.sidecar_min_port", "ports.sidecar_max_port", defaults.sidecars),
                 checks: range("ports.expose_min_port", "ports.expose_max_port", defaults.checks),
@@ -67,6 +75,16 @@ impl Options {
 
     pub const fn monitor(&self) -> &MonitorConfig {
         &self.monitor
+    }
+
+    /// The settings for other datacenters. A reload does not apply them.
+    pub const fn wan(&self) -> &WanConfig {
+        &self.wan
+    }
+
+    /// What the first leader of a cluster writes for the mesh.
+    pub const fn mesh_bootstrap(&self) -> &MeshBootstrap {
+        &self.mesh
     }
 
     pub const fn grpc(&self) -> &GrpcConfig {

@@ -1,13 +1,11 @@
 //! The sources of an agent's configuration, for reading them again while it runs.
 
 use super::address::Host;
-use super::entries::MeshBootstrap;
 use super::error::{ConfigError, Errors};
 use super::flags::AgentArgs;
 use super::raw::{Fingerprints, Packed, Raw};
 use super::resolved::Resolved;
 use super::settings::Settings;
-use super::wan::WanConfig;
 use super::{Options, file, merge, resolved, schema};
 use std::collections::BTreeMap;
 
@@ -18,8 +16,6 @@ pub struct Sources {
     merged: Fingerprints,
     /// The settings as they were at the start.
     started: Fingerprints,
-    mesh: MeshBootstrap,
-    wan: WanConfig,
     detects_address: bool,
     options: Options,
 }
@@ -49,18 +45,13 @@ impl Sources {
     /// As [`super::load`].
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::with_position)?;
-        let wan = WanConfig::read(&Settings(&merged), host, &config, &mut Vec::new());
         let options = Options::read(&Settings(&merged), host, &config);
         let is_given =
             |path| Settings(&merged).address(host, path).is_ok_and(|ip| ip == Some(config.addresses.advertise));
         let detects_address =
             !["bind_addr", "advertise_addr", "advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().any(is_given);
-        let mesh = MeshBootstrap::read(&merged);
         let merged = merged.fingerprints();
-        Ok((
-            Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options, detects_address },
-            config,
-        ))
+        Ok((Self { args, files: packed(files), started: merged.clone(), merged, options, detects_address }, config))
     }
 
     /// Whether the advertised address is the machine's only one, rather than a setting.
@@ -75,18 +66,6 @@ impl Sources {
         let (sources, config) = Self::load(self.args.clone(), host)?;
         *self = sources;
         Ok(config)
-    }
-
-    /// What was configured at the start for a new cluster's mesh.
-    #[doc(hidden)]
-    pub const fn mesh_bootstrap(&self) -> &MeshBootstrap {
-        &self.mesh
-    }
-
-    /// The settings for other datacenters, as they were at the start.
-    #[doc(hidden)]
-    pub const fn wan(&self) -> &WanConfig {
-        &self.wan
     }
 
     /// The settings that [`Resolved`] has no field for, as they were last accepted.

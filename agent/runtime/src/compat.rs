@@ -20,9 +20,8 @@ use lictor_api::call::{Call, LeafRead, Reply};
 use lictor_api::host::Host as _;
 use lictor_base::rng::Rng;
 use lictor_catalog::model::Secret;
-use lictor_config::entries::MeshBootstrap;
 use lictor_config::facts::Facts;
-use lictor_config::{AgentToken, AuditFile, DnsConfig, Introduction, LogConfig, Options, Resolved, WanConfig};
+use lictor_config::{AgentToken, AuditFile, DnsConfig, Introduction, LogConfig, Options, Resolved};
 use lictor_core::order::Reloaded;
 use lictor_gossip::Key;
 use std::net::SocketAddr;
@@ -38,7 +37,7 @@ pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<R
     let (monitor, set_level) = log;
     let log = LogHandle { monitor, set_level };
     let options = Options::from_debug(config);
-    assemble::start(config, &options, MeshBootstrap::default(), WanConfig::defaults(config), log).await.map_err(text)
+    assemble::start(config, &options, log).await.map_err(text)
 }
 
 /// Starts logging to standard output, to files, and to the clients of the monitor.
@@ -144,7 +143,7 @@ impl Dispatcher {
         files: (Option<TokenFile>, Option<Audit>),
     ) -> Self {
         let config = &handle.facts.config;
-        let state = assemble::request_state(Options::from_debug(config), &WanConfig::defaults(config));
+        let state = assemble::request_state(Options::from_debug(config));
         let (tokens, audit) = files;
         Self::from_parts(DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit })
     }

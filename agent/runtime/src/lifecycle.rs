@@ -7,7 +7,7 @@ use crate::reload::reloader::Reloader;
 use crate::reload::{self, ConfigSource};
 use crate::serve::http::local::LocalApi;
 use crate::telemetry::log::LogHandle;
-use lictor_config::{Resolved, WanConfig};
+use lictor_config::Resolved;
 use lictor_core::effect::Ending;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -58,14 +58,12 @@ impl ManagedAgent {
             let settings = enrol::settings(&config, introduction).await?;
             config = sources.complete(settings).map_err(StartError::Config)?;
         }
-        let mesh = sources.mesh_bootstrap();
-        let wan = sources.wan().unwrap_or_else(|| WanConfig::defaults(&config));
         let options = sources.options(&config);
 
         // Before the TLS files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
         preflight::check(&config)?;
-        let running = assemble::start(&config, &options, mesh, wan, log).await?;
+        let running = assemble::start(&config, &options, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::write(config.pid_file.as_deref());
         Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })

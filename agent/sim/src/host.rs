@@ -22,8 +22,8 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index, Scope, Store};
+use lictor_config::Options;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, WanConfig};
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
@@ -107,8 +107,7 @@ impl SimHost {
             last_id: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
-        let state =
-            State::new(Options::from_debug(&facts.config), &WanConfig::defaults(&facts.config), thresholds, None);
+        let state = State::new(Options::from_debug(&facts.config), thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::bridge_tests::Link);
 

@@ -4,7 +4,6 @@ use super::os::host;
 use super::verb::{CommandError, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
-use lictor_config::entries::MeshBootstrap;
 use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::console;
@@ -92,14 +91,6 @@ impl ConfigSource for AgentSources {
         self.sources
             .detects_address()
             .then(|| self.sources.load_again(&host::gather()).map_err(|error| error.to_string()))
-    }
-
-    fn mesh_bootstrap(&self) -> MeshBootstrap {
-        self.sources.mesh_bootstrap().clone()
-    }
-
-    fn wan(&self) -> Option<lictor_config::WanConfig> {
-        Some(self.sources.wan().clone())
     }
 
     fn options(&self, _: &Resolved) -> lictor_config::Options {

@@ -75,7 +75,8 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandEr
     let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
     // An agent starts without such an entry, which is not what the author of the file wants.
     let sources = [&Host::any(), here].into_iter().find_map(|host| Sources::load(args.clone(), host).ok());
-    if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.mesh_bootstrap().problems.first()) {
+    if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.options().mesh_bootstrap().problems.first())
+    {
         return Err(invalid(problem));
     }
     Ok(Output { stderr, ..valid(quiet) })

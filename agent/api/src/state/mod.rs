@@ -19,7 +19,7 @@ use crate::hub::Thresholds;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
-use lictor_config::{Options, WanConfig};
+use lictor_config::Options;
 use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
@@ -49,9 +49,9 @@ pub struct State {
 
 impl State {
     /// Without `issuers`, logins work only by keys that their auth method lists.
-    pub fn new(options: Options, wan: &WanConfig, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
+    pub fn new(options: Options, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
         let federation = Federation::default();
-        federation.configure(wan);
+        federation.configure(options.wan());
         let monitoring = Monitoring::default();
         monitoring.configure(options.monitor().clone());
         Self {

@@ -40,8 +40,7 @@ use lictor_api::hub::Thresholds;
 use lictor_api::state::State;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
-use lictor_config::entries::MeshBootstrap;
-use lictor_config::{Options, Resolved, WanConfig};
+use lictor_config::{Options, Resolved};
 use lictor_core::effect::Ending;
 use lictor_core::order::Reloaded;
 use std::process::ExitCode;
@@ -58,13 +57,7 @@ const RELOADS_MAX: usize = 16;
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts an agent. After an error, nothing of it serves.
-pub(crate) async fn start(
-    config: &Resolved,
-    options: &Options,
-    mesh: MeshBootstrap,
-    wan_config: WanConfig,
-    log: LogHandle,
-) -> Result<RunningAgent, StartError> {
+pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) -> Result<RunningAgent, StartError> {
     let original_limits = OpenFiles::raise();
     let seed = datadir::random().map_err(StartError::Random)?;
     let mut rng = Rng::new(u64::from_le_bytes(seed));
@@ -83,15 +76,8 @@ pub(crate) async fn start(
         client.sign(role.tags().engine);
     }
 
-    let builder = StateMachineBuilder {
-        config,
-        options,
-        wan: &wan_config,
-        identity: &identity,
-        facts: &facts,
-        peers: &peers,
-        rng: rng.split(),
-    };
+    let builder =
+        StateMachineBuilder { config, options, identity: &identity, facts: &facts, peers: &peers, rng: rng.split() };
     let StateMachine { mut agent, wan } = builder.build(recovered)?;
 
     // The request path starts from the state machine's view, so that the first responses have the persisted registrations.
@@ -100,7 +86,7 @@ pub(crate) async fn start(
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(StartError::Thread)?;
     let (reload_sender, reloads) = mpsc::channel(RELOADS_MAX);
     let dispatcher = Arc::new(Dispatcher::from_parts(DispatcherParts {
-        state: request_state(options.clone(), &wan_config),
+        state: request_state(options.clone()),
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
         client: Arc::clone(&client),
@@ -137,12 +123,12 @@ pub(crate) async fn start(
 
     // Spawning the tasks restores the client cache, which the first DNS query needs.
     let mut tasks = JoinSet::new();
-    tasks::spawn(&mut tasks, config, &mesh, &dispatcher, &tls, &peers, &ending_sender);
+    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &ending_sender);
 
     listeners::serve(&mut tasks, sockets, &reloadable, &gossip_responses).map_err(StartError::Socket)?;
     grpc.serve(&mut tasks, &dispatcher, &tls, &reloadable.dns);
     if let Some(wan) = wan {
-        wan.serve(&mut tasks, wan_config, &dispatcher, &gossip_responses).map_err(StartError::Socket)?;
+        wan.serve(&mut tasks, &dispatcher, &gossip_responses).map_err(StartError::Socket)?;
     }
 
     // Events have waited in the mailbox so far. From here on the agent gossips and votes, so no later step may fail.
@@ -153,9 +139,9 @@ pub(crate) async fn start(
 }
 
 /// The state of the request path, with real clients for the services outside the cluster.
-pub(crate) fn request_state(options: Options, wan: &WanConfig) -> Arc<State> {
+pub(crate) fn request_state(options: Options) -> Arc<State> {
     let issuers = Issuers::new(HttpTransport::default());
-    let state = State::new(options, wan, Thresholds::DEFAULT, Some(issuers));
+    let state = State::new(options, Thresholds::DEFAULT, Some(issuers));
     Arc::new(state.with_vault(Vault::new(vault::Process)).with_bridge(ConsulTransport::default()))
 }
 

@@ -11,7 +11,7 @@ use crate::storage::{datadir, wan_peers};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, Resolved, WanConfig};
+use lictor_config::{Options, Resolved};
 use lictor_core::agent::{self, Agent, Parts};
 use lictor_core::owned::Owned;
 use lictor_core::server::role::Role;
@@ -29,7 +29,6 @@ pub(super) struct StateMachine {
 pub(super) struct StateMachineBuilder<'a> {
     pub(super) config: &'a Resolved,
     pub(super) options: &'a Options,
-    pub(super) wan: &'a WanConfig,
     pub(super) identity: &'a NodeIdentity,
     pub(super) facts: &'a Arc<Facts>,
     pub(super) peers: &'a Peers,
@@ -79,8 +78,9 @@ impl StateMachineBuilder<'_> {
         };
 
         let nonce_seed = datadir::random().map_err(StartError::Random)?;
-        let settings = GossipConfig { keys: self.identity.gossip_keys.clone(), ..self.wan.gossip(nonce_seed) };
-        let member = self.member_at(SocketAddr::new(self.wan.advertise, address.port()));
+        let settings =
+            GossipConfig { keys: self.identity.gossip_keys.clone(), ..self.options.wan().gossip(nonce_seed) };
+        let member = self.member_at(SocketAddr::new(self.options.wan().advertise, address.port()));
         let mut pool = WanPool::new(Arc::clone(self.facts), settings, member, self.rng.split(), now)?;
         pool.allow_plaintext(self.options.gossip_plaintext());
 

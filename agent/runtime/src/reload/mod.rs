@@ -51,18 +51,6 @@ pub trait ConfigSource: Send {
         None
     }
 
-    /// What a new cluster's mesh begins with.
-    #[doc(hidden)]
-    fn mesh_bootstrap(&self) -> lictor_config::entries::MeshBootstrap {
-        lictor_config::entries::MeshBootstrap::default()
-    }
-
-    /// The settings for other datacenters; `None` for the defaults.
-    #[doc(hidden)]
-    fn wan(&self) -> Option<lictor_config::WanConfig> {
-        None
-    }
-
     /// The settings that `config`, the last one read, has no field for.
     #[doc(hidden)]
     fn options(&self, config: &Resolved) -> Options {

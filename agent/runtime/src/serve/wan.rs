@@ -5,7 +5,6 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::gossip::{PendingResponses, Pool};
 use crate::net::sockets::{self, BindError};
 use lictor_api::tasks::join;
-use lictor_config::WanConfig;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
@@ -29,7 +28,6 @@ impl WanListener {
     pub(crate) fn serve(
         self,
         tasks: &mut JoinSet<()>,
-        config: WanConfig,
         dispatcher: &Arc<Dispatcher>,
         responses: &Arc<PendingResponses>,
     ) -> io::Result<()> {
@@ -42,9 +40,9 @@ impl WanListener {
         let tcp = tokio::net::TcpListener::from_std(self.tcp)?;
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(responses)));
-        if !config.join.is_empty() {
+        if !dispatcher.state.options().wan().join.is_empty() {
             let host = Arc::clone(dispatcher);
-            tasks.spawn(async move { join::run_wan(&*host, &config).await });
+            tasks.spawn(async move { join::run_wan(&*host, host.state.options().wan()).await });
         }
         Ok(())
     }
