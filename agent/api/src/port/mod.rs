@@ -18,9 +18,7 @@ use crate::forward::{current, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
-use crate::rpc::views::{
-    IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, VIEW,
-};
+use crate::rpc::views::{IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
@@ -108,8 +106,6 @@ pub enum Unary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartFormat {
     FirstLayout,
-    Scope,
-    Fingerprint,
     Token { current: bool },
 }
 
@@ -126,8 +122,6 @@ impl Endpoint {
             "/identify" => Self::Unary(Unary::Identify { age: false }),
             IDENTIFY => Self::Unary(Unary::Identify { age: true }),
             "/part" => Self::Unary(Unary::Part(PartFormat::FirstLayout)),
-            "/part/2" => Self::Unary(Unary::Part(PartFormat::Scope)),
-            "/part/changed" => Self::Unary(Unary::Part(PartFormat::Fingerprint)),
             "/part/3" => Self::Unary(Unary::Part(PartFormat::Token { current: false })),
             "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
             VIEW => Self::Unary(Unary::View(Format::Deltas)),
@@ -139,7 +133,6 @@ impl Endpoint {
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe { format: Format::Deltas, status: true },
-            SUBSCRIBE_WITHOUT_STATUS => Self::Subscribe { format: Format::Deltas, status: false },
             LEGACY_SUBSCRIBE => Self::Subscribe { format: Format::LegacyDeltas, status: false },
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
@@ -333,11 +326,7 @@ fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
 
 async fn part<H: Host>(host: &H, connection: &Caller, format: PartFormat, body: &[u8]) -> Result<Bytes, PortError> {
     let request = match format {
-        PartFormat::FirstLayout | PartFormat::Scope => AskedPart::without_token(decode_request(body)?, None),
-        PartFormat::Fingerprint => {
-            let (scope, known) = decode_request(body)?;
-            AskedPart::without_token(scope, Some(known))
-        }
+        PartFormat::FirstLayout => AskedPart::without_token(decode_request(body)?, None),
         PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
     };
     let view = if request.current { current(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };

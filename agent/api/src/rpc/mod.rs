@@ -12,15 +12,13 @@
 //! | `/submit/2` | [`Submission`] and its token | [`Submitted`] |
 //! | `/identify` | the secret of a token | [`Told`] |
 //! | `/part` | a `Scope` | the chunks of a partial store, without what feature level 2 added |
-//! | `/part/2` | a `Scope` | the chunks of a partial store |
-//! | `/part/changed` | a `Scope` and the `Store::fingerprint` of what the caller knows | as `/part/2`, or nothing if it is that |
-//! | `/part/3` | [`AskedPart`] | as `/part/changed`, as far as its token may see it |
+//! | `/part/3` | [`AskedPart`] | the chunks of a partial store, as far as its token may see it, or nothing if the caller knows its fingerprint |
 //! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
 //! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
 //! | `/view` | a `ViewRequest` | an `Update` and its rows |
 //! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
-//! | `/view/2`, `/subscribe/3` | as `/view` and `/subscribe/2` | the same, with digests and virtual addresses |
-//! | `/subscribe/4` | as `/subscribe/3` | the same; heartbeats also name the leader and the caller's registration |
+//! | `/view/2` | as `/view` | the same, with digests and virtual addresses |
+//! | `/subscribe/4` | as `/subscribe/2` | the same, with digests and virtual addresses; heartbeats also name the leader and the caller's registration |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
@@ -66,7 +64,7 @@ use uuid::Uuid;
 
 /// The version of all formats in this module. The previous release must be able to work with this one.
 pub const VERSION: u16 = 1;
-/// The paths that this release serves, except [`CALLS`], [`REPLICA`] and those of versioned views. [`Paths::of_this_release`] has all.
+/// The paths of the second release. [`Paths::of_this_release`] has those that are served now.
 pub const PATHS: [&str; 18] = [
     "/hello",
     "/call",
@@ -91,6 +89,8 @@ pub const PATHS: [&str; 18] = [
 pub const CALLS: &str = "/calls";
 /// The path for reports about a server's replica.
 pub const REPLICA: &str = "/replica";
+/// The entries of [`PATHS`] that are not served, because every release that knows them prefers `/part/3`.
+const RETIRED: [&str; 2] = ["/part/2", "/part/changed"];
 /// How many of [`PATHS`] the first release served; its answer to `/hello` is empty.
 const FIRST_PATHS: usize = 8;
 /// Maximum size of a framed Raft message: a command, and room for the rest.
@@ -171,11 +171,10 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self(
-            [&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED]]
-                .concat()
-                .join("\n"),
-        )
+        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED];
+        let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &others].concat();
+        paths.retain(|path| !RETIRED.contains(path));
+        Self(paths.join("\n"))
     }
 
     /// Parses an answer to `/hello`.
@@ -445,7 +444,7 @@ mod tests {
     #[test]
     fn a_server_says_what_it_serves_and_the_first_release_said_nothing() {
         let now = Paths::read(&Bytes::from(Paths::of_this_release()));
-        assert!(PATHS.iter().all(|path| now.serve(path)));
+        assert!(PATHS.iter().all(|path| now.serve(path) != RETIRED.contains(path)));
         let first = Paths::read(b"");
         assert!(first.serve("/call") && !first.serve("/ca") && !first.serve("/of-a-later-release"));
         assert!(Paths::read(b"/call\n/of-a-later-release").serve("/of-a-later-release"));

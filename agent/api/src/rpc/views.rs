@@ -13,23 +13,13 @@ use uuid::Uuid;
 
 pub const VIEW: &str = "/view/2";
 pub const SUBSCRIBE: &str = "/subscribe/4";
-/// Without [`Content::Status`].
-pub const SUBSCRIBE_WITHOUT_STATUS: &str = "/subscribe/3";
 /// The same messages, with fingerprints in place of digests, and without virtual addresses.
 pub const LEGACY_VIEW: &str = "/view";
 pub const LEGACY_SUBSCRIBE: &str = "/subscribe/2";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 8] = [
-    VIEW,
-    SUBSCRIBE,
-    SUBSCRIBE_WITHOUT_STATUS,
-    LEGACY_VIEW,
-    LEGACY_SUBSCRIBE,
-    IDENTIFY,
-    REGISTRATION,
-    super::status::STATUS,
-];
+pub(super) const PATHS: [&str; 7] =
+    [VIEW, SUBSCRIBE, LEGACY_VIEW, LEGACY_SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -402,15 +402,12 @@ impl Client {
     /// [`Failed`]; also when the view does not decode.
     pub async fn part(&self, to: SocketAddr, message: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
         let AskedPart { scope, known, token: _, current } = message;
-        let changed = || rpc::encode(&(scope, known.unwrap_or_default()));
-        let whole = || rpc::encode(scope);
         let with_token = || rpc::encode(message);
-        let mut requests: Vec<Candidate<'_>> = Vec::with_capacity(5);
-        requests.extend(current.then_some(("/part/current", &with_token as _)));
-        requests.push(("/part/3", &with_token));
-        requests.extend(known.is_some().then_some(("/part/changed", &changed as _)));
-        requests.extend([("/part/2", &whole as _), ("/part", &whole as _)]);
-        let response_body = self.send(to, Class::Short, &requests, timeout).await?;
+        let without_token = || rpc::encode(scope);
+        let candidates: [Candidate<'_>; 3] =
+            [("/part/current", &with_token), ("/part/3", &with_token), ("/part", &without_token)];
+        let candidates = if *current { &candidates[..] } else { &candidates[1..] };
+        let response_body = self.send(to, Class::Short, candidates, timeout).await?;
         rpc::read_part(&response_body, *known)
     }
 

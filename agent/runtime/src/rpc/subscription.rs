@@ -9,7 +9,7 @@ use crate::body::{FrameReader, frame};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, Update};
+use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed};
 use lictor_catalog::Store;
 use serde::Serialize;
@@ -92,7 +92,7 @@ impl Client {
     /// `None` if the server's release has no subscriptions.
     pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
         let connection = self.connect_local(server, Class::Subscription).await?;
-        let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
+        let paths = [SUBSCRIBE, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(connection, path, token).await?))
         } else if connection.paths.serve(follow::PATH) {

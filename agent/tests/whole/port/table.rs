@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 38] = [
+const TABLE: [(&str, &str); 35] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -32,13 +32,10 @@ const TABLE: [(&str, &str); 38] = [
     ("/identify", "--ooooY"),
     ("/identify/2", "--ooooY"),
     ("/part", "--ooooo"),
-    ("/part/2", "--ooooo"),
-    ("/part/changed", "--ooooo"),
     ("/part/3", "--ooooY"),
     ("/part/current", "--ooooY"),
     ("/view", "--ooooY"),
     ("/view/2", "--ooooY"),
-    ("/subscribe/3", "--ooooY"),
     ("/subscribe/4", "--ooooY"),
     ("/follow", "--ooooY"),
     ("/subscribe/2", "--ooooY"),
@@ -83,12 +80,11 @@ fn request(path: &str, token: &str) -> Bytes {
         "/submit" => encode(&submission(registration("web1", SECRET))),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
         "/identify" | "/identify/2" => encode(&token),
-        "/part" | "/part/2" => encode(&scope),
-        "/part/changed" => encode(&(scope, 1_u64)),
+        "/part" => encode(&scope),
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/follow" => stream(encode(&watch)),
-        "/subscribe/2" | "/subscribe/3" | "/subscribe/4" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/subscribe/2" | "/subscribe/4" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
@@ -114,7 +110,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/3" | "/subscribe/4") {
+    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/4") {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;
