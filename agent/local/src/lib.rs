@@ -16,6 +16,7 @@ mod maintenance;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 pub mod meta;
+mod os;
 mod ports;
 mod publisher;
 mod record;

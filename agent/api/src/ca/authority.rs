@@ -181,7 +181,7 @@ pub fn certify(
     key: &[u8],
     unix_s: u64,
 ) -> Result<Certificate, Error> {
-    certify_with_names(authority, datacenter, (service, &[]), key, unix_s)
+    certify_with_names(authority, datacenter, service, &[], key, unix_s)
 }
 
 /// As [`certify`], for a service that also has these DNS names.
@@ -192,7 +192,8 @@ pub fn certify(
 pub fn certify_with_names(
     authority: &Authority,
     datacenter: &str,
-    (service, dns_names): (&str, &[String]),
+    service: &str,
+    dns_names: &[String],
     key: &[u8],
     unix_s: u64,
 ) -> Result<Certificate, Error> {

@@ -6,6 +6,7 @@ use super::protocol::{Database, InvalidProtocol, Pattern, without_credentials};
 use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
+use crate::os;
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
@@ -198,10 +199,7 @@ impl Kind {
             Self::Docker { container, args, .. } => {
                 Some(Probe::Docker { container: container.clone(), args: args.clone(), timeout, output_max })
             }
-            Self::OsService(unit) => {
-                let args = ["systemctl", "is-active", "--", unit].map(str::to_owned).into();
-                Some(Probe::Script { args, timeout, output_max })
-            }
+            Self::OsService(unit) => Some(Probe::Script { args: os::service_state_command(unit), timeout, output_max }),
             Self::Expect { check, pattern } => {
                 Some(Probe::Expect { probe: Box::new(check.probe(timeout, output_max)?), pattern: pattern.clone() })
             }
