@@ -1,13 +1,13 @@
 //! Messages for operating system errors.
 
-use nix::errno::Errno;
+use crate::os;
 use std::io;
 
 /// The reason without the error's number: `no such file or directory`, `connection refused`. Spelled as Consul prints
 /// it, since scripts look for it.
 pub fn cause(error: &io::Error) -> String {
     match error.raw_os_error() {
-        Some(number) => Errno::from_raw(number).desc().to_lowercase(),
+        Some(number) => os::error_text(number).to_lowercase(),
         None => error.to_string(),
     }
 }

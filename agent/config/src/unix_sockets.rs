@@ -72,7 +72,8 @@ fn resolve_id(name: &str, look_up: fn(&str) -> io::Result<Option<u32>>) -> io::R
         io::Error::new(io::ErrorKind::NotFound, format!("unix_sockets: there is no user or group {name:?}"))
     })
 }
-#[cfg(all(test, unix))]
+#[cfg(unix)]
+#[cfg(test)]
 mod tests {
     use super::*;
     use nix::unistd::Uid;

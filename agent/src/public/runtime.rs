@@ -43,8 +43,8 @@ pub mod dispatch {
 }
 pub mod dns {
     pub use lictor_api::cache::dns::DnsRows as Held;
-    pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness};
     pub use lictor_runtime::compat::dns_settings as settings;
+    pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness};
 }
 pub mod enrol {
     pub use lictor_runtime::background::enrol::{certificate, hello, renew, trust};
@@ -81,8 +81,8 @@ pub mod join {
     pub use lictor_runtime::compat::{resolve, resolve_configured};
 }
 pub mod keyring {
-    pub use lictor_runtime::storage::keyring::{write};
     pub use lictor_runtime::compat::read_keyring as read;
+    pub use lictor_runtime::storage::keyring::write;
 }
 pub mod lack {
     pub use lictor_runtime::os::exhaustion::{OncePerMinute as Seldom, of};
@@ -95,8 +95,8 @@ pub mod linger {
     pub use lictor_runtime::net::linger::{DISCARD_MAX, DISCARD_TIME, close};
 }
 pub mod log {
-    pub use lictor_runtime::telemetry::log::{SetLevel};
     pub use lictor_runtime::compat::start_log as start;
+    pub use lictor_runtime::telemetry::log::SetLevel;
 }
 pub mod log_file {
     pub use lictor_runtime::telemetry::log_file::LogFile;

@@ -4,7 +4,7 @@ use crate::{check, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it.
-const LAYERS: [(&str, &[&[&str]]); 2] = [
+const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "agent/api/src/",
         &[
@@ -39,16 +39,62 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
             &["conditions", "order", "report", "unserved", "upgrade"],
         ],
     ),
+    (
+        RUNTIME,
+        &[
+            &["lib"],
+            &["compat", "embedded", "foreground"],
+            &["lifecycle"],
+            &["assemble"],
+            &["banner", "preflight", "reload"],
+            &["background", "serve", "settings"],
+            &["driver"],
+            &["probe", "remote", "rpc", "storage"],
+            &["handle"],
+            &["telemetry"],
+            &["tls"],
+            &["body", "limits", "net"],
+            &["os"],
+            &["console"],
+        ],
+    ),
 ];
 
-/// The modules of those crates that log. Scripts filter by a line's module, so a line that moves names a `target`.
+/// All its log lines have one module.
+const RUNTIME: &str = "agent/runtime/src/";
+
+/// What names an interface that Windows lacks.
+const UNIX_INTERFACES: &[&str] = &[
+    "nix::",
+    "std::os::",
+    "rlimit::",
+    "sd_notify",
+    "\"/proc",
+    "signal::unix",
+    "net::unix",
+    "net::Unix",
+    "systemctl\"",
+];
+
+/// The modules of `api` and `core` that log. Scripts filter by a line's module, so a line that moves names a `target`.
 const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "state", "tasks", "wan"];
 
-/// The modules of its own crate that a file names, its tests not counted.
-fn named(text: &str) -> BTreeSet<&str> {
+fn is_product(path: &str) -> bool {
+    !path.contains("/tests/") && !path.ends_with("tests.rs") && !path.starts_with("examples/")
+}
+
+/// The lines of a file without its comments and tests.
+fn code(text: &str) -> impl Iterator<Item = &str> {
     let product = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code = product.lines().filter(|line| !line.trim_start().starts_with("//"));
-    code.flat_map(|line| line.split("crate::").skip(1))
+    product.lines().filter(|line| !line.trim_start().starts_with("//"))
+}
+
+/// The modules of its own crate that a file names, from the root or through `super`.
+fn named<'a>(path: &str, text: &'a str) -> BTreeSet<&'a str> {
+    let module = path.rsplit("/src/").next().unwrap_or_default().trim_end_matches("/mod.rs");
+    let to_root = "super::".repeat(module.split('/').count());
+    code(text)
+        .flat_map(|line| line.split("crate::").skip(1).chain(line.split(to_root.as_str()).skip(1)))
         .flat_map(|rest| match rest.strip_prefix('{') {
             Some(list) => list.split(',').map(str::trim_start).collect(),
             None => vec![rest],
@@ -65,7 +111,7 @@ fn module_of(path: &str) -> Option<(&str, &'static [&'static [&'static str]])> {
 #[test]
 fn modules_use_only_lower_layers() {
     let mut complaints = Vec::new();
-    for (path, text) in sources().iter().filter(|(path, _)| !path.contains("/tests/") && !path.ends_with("tests.rs")) {
+    for (path, text) in sources().iter().filter(|(path, _)| is_product(path)) {
         let Some((module, layers)) = module_of(path) else { continue };
         let layer_of: BTreeMap<&str, usize> =
             layers.iter().enumerate().flat_map(|(layer, names)| names.iter().map(move |name| (*name, layer))).collect();
@@ -74,9 +120,21 @@ fn modules_use_only_lower_layers() {
             continue;
         };
         let is_above = |other: &&str| *other != module && layer_of.get(other).is_some_and(|theirs| theirs <= layer);
-        complaints.extend(named(text).into_iter().filter(is_above).map(|other| format!("{path} uses {other}")));
+        complaints.extend(named(path, text).into_iter().filter(is_above).map(|other| format!("{path} uses {other}")));
     }
     check("a module may use only lower layers (agent/tests/tidy/layers.rs):", &complaints);
+}
+
+#[test]
+fn unix_interfaces_are_only_in_os_modules() {
+    let mut complaints = Vec::new();
+    for (path, text) in sources().iter().filter(|(path, _)| is_product(path) && path.contains("/src/")) {
+        if !path.contains("/os/") && !path.ends_with("/os.rs") {
+            let lines = code(text).filter(|line| UNIX_INTERFACES.iter().any(|name| line.contains(name)));
+            complaints.extend(lines.map(|line| format!("{path}: {}", line.trim())));
+        }
+    }
+    check("this belongs in the crate's `os` module:", &complaints);
 }
 
 #[test]
@@ -95,7 +153,7 @@ fn crates_below_the_runtime_have_no_async_io() {
 #[test]
 fn log_lines_come_from_known_modules() {
     let sources = sources();
-    let logging = sources.iter().filter(|(_, text)| text.contains("tracing::"));
+    let logging = sources.iter().filter(|(path, text)| text.contains("tracing::") && !path.starts_with(RUNTIME));
     let modules: BTreeSet<&str> = logging.filter_map(|(path, _)| Some(module_of(path)?.0)).collect();
     assert_eq!(Vec::from_iter(modules), LOGGING, "scripts filter by the module of a line");
 }

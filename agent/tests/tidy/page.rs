@@ -88,7 +88,7 @@ fn the_page_loads_nothing_from_outside() {
 fn the_page_asks_only_for_what_the_agent_has() {
     let tables = fs::read_dir(root().join("agent/api/src/http/routes")).unwrap().map(|entry| entry.unwrap().path());
     // `find.rs` has no routes, and its paths would match too much.
-    let tables = tables.filter(|path| !path.ends_with("find.rs"));
+    let tables = tables.filter(|path| !path.ends_with("find.rs")).chain([root().join("agent/api/src/http/routes.rs")]);
     let routes: String = tables.map(|path| fs::read_to_string(path).unwrap()).collect();
     let patterns: Vec<&str> = routes.split("\"/v1/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(patterns.len() > 100, "the routes are where they are looked for");

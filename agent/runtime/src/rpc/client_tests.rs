@@ -1,11 +1,14 @@
 //! Connections to servers, over loopback.
 
 use super::*;
+use crate::body::{FrameReader, frame};
 use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_config::TlsConfig;
+use lictor_core::unserved::Unserved;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 
 const CALLERS: usize = 200;
 

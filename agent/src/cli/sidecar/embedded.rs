@@ -15,7 +15,6 @@ use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::storage::datadir::random_uuid;
 use lictor_runtime::telemetry::log::LogHandle;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// The agent's flags that the help shows. The others work too.
 const SHOWN: &[&str] = &["config-dir", "config-file", "data-dir", "node", "bind", "client", "log-level"];
