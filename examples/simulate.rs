@@ -1,4 +1,4 @@
-//! Runs storms in the simulator: clusters under random faults, each determined by a seed, with a check of every
+//! Runs simulations in the simulator: clusters under random faults, each determined by a seed, with a check of every
 //! invariant.
 //!
 //! ```text
@@ -9,13 +9,13 @@
 //! ```
 //!
 //! `--first SEED` sets the first seed, `--threads N` the number of threads, and `--bug NAME` injects a known bug into
-//! every node. If an invariant is violated, the exit code is 1, and the command that replays the storm is printed.
+//! every node. If an invariant is violated, the exit code is 1, and the command that replays the simulation is printed.
 
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
 use lictor_agent::call::Method;
 use lictor_agent::consensus::Algorithm;
-use lictor_agent::sim::{Bug, MS, Mode, Plan, SECOND, Setup, Storm, World, broken};
+use lictor_sim::{Bug, MS, Plan, ReadMode, SECOND, Setup, Simulation, World, violated_invariants};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -64,10 +64,10 @@ impl Wishes {
     }
 }
 
-/// The sum over all storms.
+/// The sum over all simulations.
 #[derive(Default)]
 struct Totals {
-    storms: u64,
+    simulations: u64,
     simulated: Duration,
     operations: u64,
     events: u64,
@@ -75,17 +75,17 @@ struct Totals {
     failures: u64,
 }
 
-/// A storm with its violations, or the message of a panic.
-type Ended = Result<(Storm, Vec<(&'static str, String)>), String>;
+/// A simulation with its violations, or the message of a panic.
+type Ended = Result<(Simulation, Vec<(&'static str, String)>), String>;
 
 fn run(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> Ended {
     let run = || Plan { bug, ..Plan::of(algorithm, seed) }.run();
-    let storm = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
+    let simulation = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
     })?;
-    let broken = broken(&storm);
-    Ok((storm, broken))
+    let broken = violated_invariants(&simulation);
+    Ok((simulation, violated_invariants))
 }
 
 fn replay(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> String {
@@ -95,10 +95,10 @@ fn replay(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> String {
 
 impl Totals {
     fn add(&mut self, seed: u64, wishes: &Wishes, ended: Ended) {
-        self.storms += 1;
+        self.simulations += 1;
         let plan = Plan::of(wishes.algorithm, seed);
         let size = format!("seed {seed} ({} servers, {} client agents)", plan.servers, plan.clients);
-        let (storm, broken) = match ended {
+        let (simulation, broken) = match ended {
             Ok(ended) => ended,
             Err(panic) => {
                 self.failures += 1;
@@ -106,19 +106,19 @@ impl Totals {
                 return;
             }
         };
-        self.simulated += Duration::from_nanos(storm.world.now);
-        self.operations += storm.world.history.len() as u64;
-        self.events += storm.world.trace.events;
-        for (name, count) in &storm.faults {
+        self.simulated += Duration::from_nanos(simulation.world.now);
+        self.operations += simulation.world.history.len() as u64;
+        self.events += simulation.world.trace.events;
+        for (name, count) in &simulation.faults {
             *self.faults.entry(name).or_default() += count;
         }
         let alone = wishes.count == 1;
-        if alone || !broken.is_empty() {
-            println!("{size}, trace {:016x}:\n  {}", storm.world.trace.hash(), storm.plan.join("\n  "));
+        if alone || !violated_invariants.is_empty() {
+            println!("{size}, trace {:016x}:\n  {}", simulation.world.trace.hash(), simulation.plan.join("\n  "));
         }
-        if !broken.is_empty() {
+        if !violated_invariants.is_empty() {
             self.failures += 1;
-            for (name, problem) in broken {
+            for (name, problem) in violated_invariants {
                 println!("  broken: {name}: {problem}");
             }
             println!("replay: {}", replay(seed, wishes));
@@ -129,8 +129,8 @@ impl Totals {
         let ratio = self.simulated.as_secs_f64() / took.as_secs_f64();
         let faults: Vec<String> = self.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
         println!(
-            "{} storms, {} with a violation; {:.0} s simulated in {:.1} s, {ratio:.0} x real time; {} operations, {} events",
-            self.storms,
+            "{} simulations, {} with a violation; {:.0} s simulated in {:.1} s, {ratio:.0} x real time; {} operations, {} events",
+            self.simulations,
             self.failures,
             self.simulated.as_secs_f64(),
             took.as_secs_f64(),
@@ -141,7 +141,7 @@ impl Totals {
     }
 }
 
-fn storms(wishes: &Wishes) -> bool {
+fn simulations(wishes: &Wishes) -> bool {
     let begun = Instant::now();
     let totals = Mutex::new(Totals::default());
     let next = Mutex::new(wishes.first..wishes.first.saturating_add(wishes.count));
@@ -154,7 +154,7 @@ fn storms(wishes: &Wishes) -> bool {
                     let ended = run(seed, wishes);
                     let mut totals = totals.lock().expect("no thread panics while it counts");
                     totals.add(seed, wishes, ended);
-                    if totals.storms.is_multiple_of(50) {
+                    if totals.simulations.is_multiple_of(50) {
                         totals.print(begun.elapsed());
                     }
                 }
@@ -185,7 +185,7 @@ fn speed(algorithm: Algorithm) {
         if number.is_multiple_of(2) {
             world.put(node, "key", &format!("v{number}"));
         } else {
-            world.get(node, "key", Mode::Default);
+            world.get(node, "key", ReadMode::Default);
         }
         number += 1;
         world.run(50 * MS);
@@ -213,5 +213,5 @@ fn main() -> ExitCode {
         speed(wishes.algorithm);
         return ExitCode::SUCCESS;
     }
-    if storms(&wishes) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if simulations(&wishes) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

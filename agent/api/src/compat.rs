@@ -1,7 +1,7 @@
 //! Released functions that the agent itself no longer calls.
 
-use crate::acl::{Speakers, Stranger};
-use crate::cache::rows::{of_own_node, seen};
+use crate::acl::{TokenError, TokenResolver};
+use crate::cache::rows::{of_own_node, visible_rows};
 use crate::dispatch;
 use crate::host::{Host, sleep};
 use crate::rpc::{Answered, AskedPart, Forwarded, Malformed, News, decode_with_rows};
@@ -11,7 +11,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_config::DownPolicy;
-use lictor_core::act::Act;
+use lictor_core::act::AgentAction;
 use lictor_core::view::View;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
 pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
     let mut backoff = Backoff::new(FIRST_DELAY.min(interval), interval);
     let mut tried = 0_u32;
-    while let Err(problem) = request(host, Act::JoinConfigured(names.to_vec())).await {
+    while let Err(problem) = request(host, AgentAction::JoinConfigured(names.to_vec())).await {
         tried = tried.saturating_add(1);
         if tried == tries {
             return Err(gave_up(tries, &problem));
@@ -38,10 +38,10 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
 }
 
 /// The rows that another agent has requested. It may see all rows of its own node, `caller`, whatever its token.
-pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, request: &AskedPart) -> Result<Store, Stranger> {
+pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, request: &AskedPart) -> Result<Store, TokenError> {
     match &request.scope {
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
-        scope => seen(host, view, scope, &request.token),
+        scope => visible_rows(host, view, scope, &request.token),
     }
 }
 
@@ -50,7 +50,7 @@ pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
     decode_with_rows(bytes)
 }
 
-impl Speakers {
+impl TokenResolver {
     /// Whether rows that were shown to this token may be shown again while no server is reachable.
     pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
         let expiry = self.told(secret, Instant(0), now_ms).and_then(|(caller, _)| caller.expires_ms);

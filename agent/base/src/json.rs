@@ -20,7 +20,7 @@ pub enum BadField {
     #[error("{field}: expected {want}, got {got}")]
     Type { field: String, want: &'static str, got: &'static str },
     #[error("{field}: {source}")]
-    Duration { field: String, source: crate::time::BadDuration },
+    Duration { field: String, source: crate::time::ParseDurationError },
     #[error("{field}: {value} is out of range {min} to {max}")]
     Range { field: String, value: String, min: u64, max: u64 },
     #[error("expected a JSON object, got {0}")]

@@ -10,7 +10,7 @@ pub type Seeds = Vec<(&'static str, Vec<u8>)>;
 
 /// Checks that a decoded value stays the same when it is encoded and decoded again.
 #[track_caller]
-pub fn survives<T, B, E>(value: &T, encode: impl Fn(&T) -> B, decode: impl Fn(&[u8]) -> Result<T, E>)
+pub fn assert_round_trip<T, B, E>(value: &T, encode: impl Fn(&T) -> B, decode: impl Fn(&[u8]) -> Result<T, E>)
 where
     T: PartialEq + Debug,
     B: AsRef<[u8]>,

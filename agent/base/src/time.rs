@@ -1,7 +1,7 @@
 //! Points in time, and Go's notation of durations. The runtime (or the simulator) passes the time in; nothing here
 //! reads a clock.
 
-pub use lictor_notation::duration::{BadDuration, format_duration, parse_duration};
+pub use lictor_notation::duration::{ParseDurationError, format_duration, parse_duration};
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -72,14 +72,14 @@ pub const NOTATION: &str = "write a number and a unit, such as \"10s\" or \"1h30
 #[cfg(feature = "malformed")]
 pub mod malformed {
     use super::{format_duration, parse_duration};
-    use crate::malformed::{Verdict, survives};
+    use crate::malformed::{Verdict, assert_round_trip};
 
     /// A duration in Go's notation.
     #[doc(hidden)]
     pub fn duration(bytes: &[u8]) -> Verdict {
         let read = |bytes: &[u8]| parse_duration(str::from_utf8(bytes).unwrap_or_default());
         let span = read(bytes).map_err(|bad| bad.to_string())?;
-        survives(&span, |span| format_duration(*span), read);
+        assert_round_trip(&span, |span| format_duration(*span), read);
         Ok(())
     }
 }

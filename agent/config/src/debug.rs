@@ -3,7 +3,7 @@
 use super::grpc::GrpcConfig;
 use super::raw::{Raw, parse_definition};
 use super::resolved::Resolved;
-use super::tls::TlsFace;
+use super::tls::ListenerTls;
 use super::wan::WanConfig;
 use lictor_base::redact;
 use lictor_base::time::{format_duration, parse_duration};
@@ -304,7 +304,7 @@ fn dns(r: &Resolved) -> Value {
 
 fn tls(r: &Resolved) -> Value {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
-    let port_settings = |port_settings: &TlsFace, verify_outgoing: bool, verify_name: bool| {
+    let port_settings = |port_settings: &ListenerTls, verify_outgoing: bool, verify_name: bool| {
         json!({
             "CAFile": path(&port_settings.ca_file), "CAPath": path(&port_settings.ca_path), "CipherSuites": port_settings.ciphers,
             "CertFile": path(&port_settings.own.as_ref().map(|(certificate, _)| certificate.clone())), "KeyFile": HIDDEN,

@@ -8,7 +8,7 @@ use std::char::decode_utf16;
 /// The bytes are not valid text. Lines count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not UTF-8; save the text as UTF-8")]
-pub struct NotText {
+pub struct EncodingError {
     pub(crate) line: usize,
 }
 
@@ -16,8 +16,8 @@ pub struct NotText {
 /// is recognised by the zero byte next to it.
 ///
 /// # Errors
-/// [`NotText`] with the first line that is neither UTF-8 nor UTF-16.
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+/// [`EncodingError`] with the first line that is neither UTF-8 nor UTF-16.
+pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
@@ -39,14 +39,14 @@ pub fn base64(text: &str) -> Result<Vec<u8>, DecodeError> {
     LENIENT.decode(text).or_else(|_strict| LENIENT.decode(text.replace(['\r', '\n'], "")))
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, NotText> {
+fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = str::from_utf8(bytes);
-    text.map(str::to_owned).map_err(|error| NotText {
+    text.map(str::to_owned).map_err(|error| EncodingError {
         line: bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count() + 1,
     })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, odd) = bytes.as_chunks();
     let mut text = String::with_capacity(pairs.len());
     // An odd byte at the end is half a character. A lone surrogate in its place makes the decoder fail there.
@@ -54,7 +54,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     for c in decode_utf16(pairs.iter().map(|pair| unit(*pair)).chain(half)) {
         match c {
             Ok(c) => text.push(c),
-            Err(_unpaired) => return Err(NotText { line: text.matches('\n').count() + 1 }),
+            Err(_unpaired) => return Err(EncodingError { line: text.matches('\n').count() + 1 }),
         }
     }
     Ok(text)
@@ -89,8 +89,8 @@ mod tests {
             assert_eq!(decode(&[mark, bytes].concat()).as_deref(), Ok(text), "{mark:?}");
         }
         assert_eq!(decode(b""), Ok(String::new()));
-        assert_eq!(decode(b"a = 1\nb = \"M\xfcller\""), Err(NotText { line: 2 }), "an older code page");
-        assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(NotText { line: 2 }), "half a character at the end");
-        assert_eq!(decode(b"\xff\xfe\0\xdc"), Err(NotText { line: 1 }));
+        assert_eq!(decode(b"a = 1\nb = \"M\xfcller\""), Err(EncodingError { line: 2 }), "an older code page");
+        assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(EncodingError { line: 2 }), "half a character at the end");
+        assert_eq!(decode(b"\xff\xfe\0\xdc"), Err(EncodingError { line: 1 }));
     }
 }

@@ -3,7 +3,7 @@
 use super::address::{Host, HttpAddr};
 use super::resolved::Ports;
 use super::settings::Settings;
-use super::tls::{self, TlsFace};
+use super::tls::{self, ListenerTls};
 use lictor_base::time::{format_duration, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -25,11 +25,11 @@ pub struct GrpcConfig {
     #[serde(rename = "GRPCKeepaliveTimeout")]
     keepalive_timeout: String,
     #[serde(rename = "GRPCTLS", with = "Files")]
-    pub tls: TlsFace,
+    pub tls: ListenerTls,
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "TlsFace", rename_all = "PascalCase")]
+#[serde(remote = "ListenerTls", rename_all = "PascalCase")]
 struct Files {
     #[serde(rename = "CAFile")]
     ca_file: Option<PathBuf>,
@@ -59,7 +59,7 @@ impl GrpcConfig {
         let tls = tls::grpc(settings).unwrap_or_else(|error| {
             warnings.push(format!("the gRPC port with TLS stays closed: {error}"));
             encrypted.clear();
-            TlsFace::default()
+            ListenerTls::default()
         });
         let duration = |path, default| format_duration(settings.duration(path, default));
         Self {

@@ -63,7 +63,7 @@ pub use resolved::{
     LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
 pub use sources::{Reread, Sources};
-pub use tls::{AutoEncrypt, TlsConfig, TlsFace};
+pub use tls::{AutoEncrypt, ListenerTls, TlsConfig};
 pub use ui::UiConfig;
 pub use unix_sockets::UnixSockets;
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 
 use super::tree::Repeated;
 use super::{AgentArgs, Host, encoding, file, hcl, load};
-use lictor_base::malformed::{Verdict, survives};
+use lictor_base::malformed::{Verdict, assert_round_trip};
 use serde_json::{Map, Value};
 
 /// HCL. It is not checked by writing it again, because lictor does not write HCL.
@@ -16,7 +16,7 @@ pub fn json(bytes: &[u8]) -> Verdict {
     let text = encoding::decode(bytes).map_err(|error| error.to_string())?;
     let read = |text: &str| file::parse("malformed.json", text, file::Format::Json, &mut Vec::new());
     let map = read(&text).map_err(|error| error.to_string())?;
-    survives(
+    assert_round_trip(
         &without_fractions(map),
         |map| Value::Object(map.clone()).to_string(),
         |bytes| read(str::from_utf8(bytes).expect("JSON is text")).map(without_fractions),

@@ -16,7 +16,7 @@ use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
 use super::{audit, auto_config, debug, dns, rules, ui, unsupported};
 use crate::dial;
-use crate::signing::{BadSigning, CaSettings, VAULT, provided_by};
+use crate::signing::{CaConfigError, CaSettings, VAULT, provided_by};
 use lictor_base::json::Object;
 use lictor_base::origin::Origins;
 use lictor_catalog::Autopilot;
@@ -59,7 +59,7 @@ impl Settings<'_> {
             let config = Object::of(&leaf.value)?;
             Ok((config.string("ClusterID")?, CaSettings::read_file(provider, &config)?.signing))
         };
-        let (domain, signing) = read().or_else(|problem: BadSigning| self.refuse(path, problem.to_string()))?;
+        let (domain, signing) = read().or_else(|problem: CaConfigError| self.refuse(path, problem.to_string()))?;
         match Uuid::try_parse(&domain) {
             _ if domain.is_empty() => Ok((None, signing)),
             Ok(domain) => Ok((Some(domain), signing)),

@@ -20,7 +20,7 @@ const LEAF_LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Why settings are refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadSigning {
+pub enum CaConfigError {
     #[error(transparent)]
     Field(#[from] BadField),
     #[error("unknown CA provider {0:?}")]
@@ -72,16 +72,16 @@ pub struct CaSettings {
 
 impl CaSettings {
     /// Reads the settings; absent ones get their defaults.
-    pub fn read(config: &Object<'_>) -> Result<Self, BadSigning> {
+    pub fn read(config: &Object<'_>) -> Result<Self, CaConfigError> {
         let bits = config.number("PrivateKeyBits", u32::MAX.into())?.unwrap_or_default();
         let key_kind = match (config.string("PrivateKeyType")?.as_str(), u32::try_from(bits).unwrap_or_default()) {
             ("", 0) => None,
             ("ec", 0) => Some(("ec", 256)),
             ("" | "ec", bits @ (224 | 256 | 384 | 521)) => Some(("ec", bits)),
-            ("" | "ec", _) => return Err(BadSigning::EcBits),
+            ("" | "ec", _) => return Err(CaConfigError::EcBits),
             ("rsa", bits @ (2048 | 4096)) => Some(("rsa", bits)),
-            ("rsa", _) => return Err(BadSigning::RsaBits),
-            _ => return Err(BadSigning::KeyType),
+            ("rsa", _) => return Err(CaConfigError::RsaBits),
+            _ => return Err(CaConfigError::KeyType),
         };
         let private_key = config.string("PrivateKey")?;
         let root_certificate = config.string("RootCert")?;
@@ -100,7 +100,7 @@ impl CaSettings {
     }
 
     /// As [`Self::read`], with the settings of this provider.
-    pub fn of(provider: &str, config: &Object<'_>) -> Result<Self, BadSigning> {
+    pub fn of(provider: &str, config: &Object<'_>) -> Result<Self, CaConfigError> {
         let mut settings = Self::read(config)?;
         if provider == VAULT {
             let mut written: Value = serde_json::from_str(&settings.written).unwrap_or_default();
@@ -113,7 +113,7 @@ impl CaSettings {
 
     /// As [`Self::of`], for `connect.ca_config`. Consul shows it with its defaults, and with known keys in the API's
     /// spelling.
-    pub(crate) fn read_file(provider: &str, config: &Object<'_>) -> Result<Self, BadSigning> {
+    pub(crate) fn read_file(provider: &str, config: &Object<'_>) -> Result<Self, CaConfigError> {
         const DEFAULTS: [(&str, &str); 3] =
             [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RootCertTTL", "87600h")];
         let known = DEFAULTS.map(|(key, _)| key).into_iter().chain(vault::KEYS).chain([
@@ -129,36 +129,36 @@ impl CaSettings {
         }
         let settings = Self::of(provider, &Object::from(&all))?;
         if settings.vault.as_ref().is_some_and(|vault| vault.credentials.is_none()) {
-            return Err(BadSigning::Vault("must provide a Vault token or configure a Vault auth method"));
+            return Err(CaConfigError::Vault("must provide a Vault token or configure a Vault auth method"));
         }
         Ok(settings)
     }
 }
 
 /// # Errors
-/// [`BadSigning::Provider`].
-pub fn provided_by(provider: &str) -> Result<(), BadSigning> {
-    if [PROVIDER, VAULT].contains(&provider) { Ok(()) } else { Err(BadSigning::Provider(provider.to_owned())) }
+/// [`CaConfigError::Provider`].
+pub fn provided_by(provider: &str) -> Result<(), CaConfigError> {
+    if [PROVIDER, VAULT].contains(&provider) { Ok(()) } else { Err(CaConfigError::Provider(provider.to_owned())) }
 }
 
 /// As [`CaSettings::read`], for settings that leave the root as it is.
 ///
 /// # Errors
-/// Any other [`BadSigning`].
-pub fn read(config: &Object<'_>) -> Result<Signing, BadSigning> {
+/// Any other [`CaConfigError`].
+pub fn read(config: &Object<'_>) -> Result<Signing, CaConfigError> {
     for given in ["PrivateKey", "RootCert"] {
         if !config.string(given)?.is_empty() {
-            return Err(BadSigning::OtherRoot(given));
+            return Err(CaConfigError::OtherRoot(given));
         }
     }
     let bits = config.number("PrivateKeyBits", u64::MAX)?.unwrap_or_default();
     if !matches!((config.string("PrivateKeyType")?.as_str(), bits), ("" | "ec", 0 | 256)) {
-        return Err(BadSigning::OtherKey);
+        return Err(CaConfigError::OtherKey);
     }
     lifetimes(config)
 }
 
-fn lifetimes(config: &Object<'_>) -> Result<Signing, BadSigning> {
+fn lifetimes(config: &Object<'_>) -> Result<Signing, CaConfigError> {
     let default = Signing::default();
     let signing = Signing {
         leaf_life: config.duration("LeafCertTTL")?.unwrap_or(default.leaf_life),
@@ -171,19 +171,19 @@ fn lifetimes(config: &Object<'_>) -> Result<Signing, BadSigning> {
     Ok(signing)
 }
 
-fn check(signing: &Signing) -> Result<(), BadSigning> {
+fn check(signing: &Signing) -> Result<(), CaConfigError> {
     let Signing { leaf_life, intermediate_life: intermediate, root_life: root, state: _ } = signing;
     let least = leaf_life.saturating_mul(3);
     if root < intermediate {
-        Err(BadSigning::RootShort { root: *root, intermediate: *intermediate })
+        Err(CaConfigError::RootShort { root: *root, intermediate: *intermediate })
     } else if *leaf_life < LEAF_LIFE_MIN {
-        Err(BadSigning::LeafShort)
+        Err(CaConfigError::LeafShort)
     } else if *leaf_life > LEAF_LIFE_MAX {
-        Err(BadSigning::LeafLong)
+        Err(CaConfigError::LeafLong)
     } else if *intermediate < 3 * LEAF_LIFE_MIN {
-        Err(BadSigning::IntermediateBelowMinimum)
+        Err(CaConfigError::IntermediateBelowMinimum)
     } else if *intermediate < least {
-        Err(BadSigning::IntermediateShort { least })
+        Err(CaConfigError::IntermediateShort { least })
     } else {
         Ok(())
     }

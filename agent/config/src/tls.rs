@@ -8,8 +8,8 @@ use std::path::PathBuf;
 /// TLS for the HTTP API and between agents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
-    pub https: TlsFace,
-    pub rpc: TlsFace,
+    pub https: ListenerTls,
+    pub rpc: ListenerTls,
     /// Whether the certificates of servers are verified.
     pub verify_outgoing: bool,
     /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
@@ -21,7 +21,7 @@ pub struct TlsConfig {
 
 /// The TLS settings of one kind of port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TlsFace {
+pub struct ListenerTls {
     /// The CAs that peers are verified against.
     pub ca_file: Option<PathBuf>,
     pub ca_path: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub struct TlsFace {
     pub ciphers: Vec<String>,
 }
 
-impl TlsFace {
+impl ListenerTls {
     pub const fn has_authorities(&self) -> bool {
         self.ca_file.is_some() || self.ca_path.is_some()
     }
@@ -121,7 +121,7 @@ impl Stanza<'_> {
         Ok(ciphers)
     }
 
-    fn read(&self, warnings: &mut Vec<String>) -> Result<TlsFace, ConfigError> {
+    fn read(&self, warnings: &mut Vec<String>) -> Result<ListenerTls, ConfigError> {
         let own = match (self.file("cert_file"), self.file("key_file")) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
@@ -132,7 +132,7 @@ impl Stanza<'_> {
                 None
             }
         };
-        Ok(TlsFace {
+        Ok(ListenerTls {
             ca_file: self.file("ca_file"),
             ca_path: self.file("ca_path"),
             own,
@@ -144,11 +144,11 @@ impl Stanza<'_> {
 
     /// Names a setting that these ports need and lack. `certified` is whether the agent gets its certificate from
     /// servers.
-    fn missing_setting(&self, port: &TlsFace, certified: bool) -> Option<String> {
+    fn missing_setting(&self, port: &ListenerTls, certified: bool) -> Option<String> {
         let problem = match port {
-            TlsFace { verify_incoming: false, .. } => return None,
+            ListenerTls { verify_incoming: false, .. } => return None,
             port if !port.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
-            TlsFace { own: None, .. } if !certified => {
+            ListenerTls { own: None, .. } if !certified => {
                 "needs a certificate of the agent's own: cert_file and key_file, or auto_encrypt"
             }
             _ => return None,
@@ -168,7 +168,7 @@ fn auto_encrypt(settings: &Settings<'_>, server: bool) -> Result<AutoEncrypt, Co
 }
 
 /// Reads `tls.grpc`.
-pub(super) fn grpc(settings: &Settings<'_>) -> Result<TlsFace, ConfigError> {
+pub(super) fn grpc(settings: &Settings<'_>) -> Result<ListenerTls, ConfigError> {
     // What is wrong in `tls.defaults` is reported for the other ports.
     Stanza { settings, name: "grpc", old_verify: "tls.grpc.verify_incoming" }.read(&mut Vec::new())
 }

@@ -1,6 +1,6 @@
 //! The settings of Vault as the provider of the mesh's root, under Consul's names.
 
-use crate::signing::BadSigning;
+use crate::signing::CaConfigError;
 use lictor_base::json::Object;
 use lictor_catalog::model::Secret;
 use serde::{Deserialize, Serialize};
@@ -69,20 +69,22 @@ pub enum Credentials {
 }
 
 /// Without slashes at its ends. It becomes part of URLs.
-fn path(config: &Object<'_>, key: &str) -> Result<String, BadSigning> {
+fn path(config: &Object<'_>, key: &str) -> Result<String, CaConfigError> {
     let path = config.string(key)?.trim_matches('/').to_owned();
     let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c)) && !path.contains("..");
-    is_plain.then_some(path).ok_or(BadSigning::Vault("a path or namespace may have only letters, digits, - _ . and /"))
+    is_plain
+        .then_some(path)
+        .ok_or(CaConfigError::Vault("a path or namespace may have only letters, digits, - _ . and /"))
 }
 
 impl VaultSettings {
-    pub(crate) fn read(config: &Object<'_>) -> Result<Self, BadSigning> {
+    pub(crate) fn read(config: &Object<'_>) -> Result<Self, CaConfigError> {
         let address = lictor_catalog::mesh::or(config.string("Address")?.trim_end_matches('/'), ADDRESS).to_owned();
         if !address
             .split_once("://")
             .is_some_and(|(scheme, rest)| matches!(scheme, "http" | "https") && !rest.contains(['@', '?', '#']))
         {
-            return Err(BadSigning::Vault("Address must be a URL like https://vault.example:8200"));
+            return Err(CaConfigError::Vault("Address must be a URL like https://vault.example:8200"));
         }
         let server = VaultServer {
             address,
@@ -98,7 +100,7 @@ impl VaultSettings {
             ("", method) => method.as_ref().map(Credentials::login).transpose()?,
             (token, None) => Some(Credentials::Token(token.to_owned().into())),
             _ => {
-                return Err(BadSigning::Vault(
+                return Err(CaConfigError::Vault(
                     "only one of Vault token or Vault auth method can be provided, but not both",
                 ));
             }
@@ -118,7 +120,7 @@ impl VaultSettings {
 }
 
 impl Credentials {
-    fn login(method: &Object<'_>) -> Result<Self, BadSigning> {
+    fn login(method: &Object<'_>) -> Result<Self, CaConfigError> {
         let kind = method.string("Type")?;
         let given = method.object("Params")?;
         // Other values are settings of Vault's own agent.
@@ -128,7 +130,7 @@ impl Credentials {
             .filter_map(|(key, value)| Some((key.to_owned(), value.as_str()?.to_owned())));
         let mut given: BTreeMap<_, _> = texts.collect();
         if !FILES.iter().any(|(known, ..)| *known == kind) {
-            return Err(BadSigning::Vault("the Type of AuthMethod must be approle, jwt or kubernetes"));
+            return Err(CaConfigError::Vault("the Type of AuthMethod must be approle, jwt or kubernetes"));
         }
         given.retain(|_, value| !value.is_empty());
         if kind == "kubernetes" {

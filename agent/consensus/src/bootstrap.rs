@@ -111,7 +111,7 @@ pub enum Output {
 /// A persisted promise that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bootstrap promise cannot be read: run the version that wrote it")]
-pub struct BadPromise;
+pub struct PromiseDecodeError;
 
 /// See the module documentation.
 #[derive(Clone, Debug)]
@@ -141,10 +141,15 @@ impl Bootstrap {
     /// For a server whose store has no state. With `expect` 0, it waits to be added by an existing cluster.
     ///
     /// # Errors
-    /// [`BadPromise`] when the recovered `promise` cannot be read.
-    pub fn new(me: Member, expect: usize, algorithm: Algorithm, promise: Option<&[u8]>) -> Result<Self, BadPromise> {
+    /// [`PromiseDecodeError`] when the recovered `promise` cannot be read.
+    pub fn new(
+        me: Member,
+        expect: usize,
+        algorithm: Algorithm,
+        promise: Option<&[u8]>,
+    ) -> Result<Self, PromiseDecodeError> {
         let promise: Promise = match promise {
-            Some(bytes) => decode(FORMAT, bytes).ok_or(BadPromise)?,
+            Some(bytes) => decode(FORMAT, bytes).ok_or(PromiseDecodeError)?,
             None => Promise::default(),
         };
         let mut bootstrap = Self {

@@ -1,7 +1,7 @@
 //! The log store's files; nothing else in `consensus` touches the file system. Locks the database against a second
 //! agent, keeps the files private, and makes a new file's name as durable as its content.
 
-use super::store::{Directory, OpenError, Shown, io_refused, segment_name};
+use super::store::{Directory, DisplayPath, OpenError, io_refused, segment_name};
 use crate::os;
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -31,7 +31,10 @@ impl FileBackend {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(OpenError::Locked { path: Shown(path.to_owned()), directory: Shown(directory.to_owned()) });
+                return Err(OpenError::Locked {
+                    path: DisplayPath(path.to_owned()),
+                    directory: DisplayPath(directory.to_owned()),
+                });
             }
             Err(TryLockError::Error(cause)) => return Err(refused(cause)),
         }

@@ -1,6 +1,6 @@
 //! Messages from peers and records from disk, at the decoders and in a running engine: see `lictor_agent::malformed`.
 
-use super::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMessage, Output};
+use super::bootstrap::{Bootstrap, Candidate, Message as BootstrapMessage, Output, PromiseDecodeError};
 use super::raft::codec::{Entry, Handle, Vote};
 use super::raft::{Raft, bootstrap};
 use super::store::Recovered;
@@ -8,7 +8,7 @@ use super::{
     Algorithm, BadEnvelope, Config, Engine, EngineId, Envelope, Index, Member, Members, Peer, Refused, Snapshot,
 };
 use bytes::Bytes;
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ const TICKS: usize = 64;
 /// A message to a follower and to a leader, each of three servers: it must stop neither, now or later.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let envelope = Envelope::decode(bytes).map_err(|bad: BadEnvelope| bad.to_string())?;
-    survives(&envelope, Envelope::encode, Envelope::decode);
+    assert_round_trip(&envelope, Envelope::encode, Envelope::decode);
     let _ = envelope.needs_state();
     let mut verdict = Err(Refused::Malformed);
     for mut engine in [engine(1, 3), leader()] {
@@ -93,17 +93,17 @@ pub fn record(bytes: &[u8]) -> Verdict {
         }
     };
     if let Ok(entry) = Entry::decode(bytes) {
-        survives(&entry, Entry::encode, Entry::decode);
+        assert_round_trip(&entry, Entry::encode, Entry::decode);
         start(&snapshot, &first, &[(entry.index, Bytes::copy_from_slice(bytes))]);
         accepted = true;
     }
     if let Ok(vote) = Vote::decode(bytes) {
-        survives(&vote, |vote| vote.encode(), Vote::decode);
+        assert_round_trip(&vote, |vote| vote.encode(), Vote::decode);
         start(&snapshot, bytes, &[]);
         accepted = true;
     }
     if let Ok(handle) = Handle::decode(bytes) {
-        survives(&handle, Handle::encode, Handle::decode);
+        assert_round_trip(&handle, Handle::encode, Handle::decode);
         let found = Snapshot { index: Index(handle.index), engine: Bytes::copy_from_slice(bytes), ..snapshot };
         let vote = Vote { term: handle.term, vote: 0, commit: handle.index }.encode();
         start(&found, &vote, &[]);
@@ -137,9 +137,9 @@ pub fn records() -> Seeds {
 /// A bootstrap message.
 pub fn bootstrap_message(bytes: &[u8]) -> Verdict {
     let message = BootstrapMessage::decode(bytes).ok_or("no bootstrap message of this format")?;
-    survives(&message, BootstrapMessage::encode, |bytes| BootstrapMessage::decode(bytes).ok_or(()));
-    let mut server =
-        Bootstrap::new(member(1), 3, Algorithm::Raft, None).map_err(|BadPromise| BadPromise.to_string())?;
+    assert_round_trip(&message, BootstrapMessage::encode, |bytes| BootstrapMessage::decode(bytes).ok_or(()));
+    let mut server = Bootstrap::new(member(1), 3, Algorithm::Raft, None)
+        .map_err(|PromiseDecodeError| PromiseDecodeError.to_string())?;
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     server.poll(Instant(1), &candidates[..2], &mut Rng::new(1));
     for now in [2, 60_000_000_000] {
@@ -166,8 +166,8 @@ pub fn bootstrap_messages() -> Seeds {
 
 /// A persisted bootstrap promise.
 pub fn promise(bytes: &[u8]) -> Verdict {
-    let mut server =
-        Bootstrap::new(member(1), 3, Algorithm::Raft, Some(bytes)).map_err(|bad: BadPromise| bad.to_string())?;
+    let mut server = Bootstrap::new(member(1), 3, Algorithm::Raft, Some(bytes))
+        .map_err(|bad: PromiseDecodeError| bad.to_string())?;
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     for now in [1, 60_000_000_000] {
         for output in server.poll(Instant(now), &candidates, &mut Rng::new(1)) {

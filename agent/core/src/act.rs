@@ -3,20 +3,20 @@
 use crate::upgrade::UpgradeOrder;
 use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
-use lictor_gossip::{Announcement, KeyOrder};
+use lictor_gossip::{EventRequest, KeyringOperation};
 use lictor_local::Change;
 use std::net::SocketAddr;
 use uuid::Uuid;
 
 /// An action of the agent itself, answered when it is done.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Act {
+pub enum AgentAction {
     /// Changes the agent's own services and checks; answered when that is persisted.
     Local(Box<Change>),
     /// Runs a check now; answered when the run has ended.
     RunCheck(CheckId),
     /// Fires a user event.
-    Fire(Box<Announcement>),
+    Fire(Box<EventRequest>),
     Join(Vec<String>),
     /// As [`Self::Join`], for addresses from the configuration, which may also name programs that list members.
     JoinConfigured(Vec<String>),
@@ -30,7 +30,7 @@ pub enum Act {
         prune: bool,
     },
     /// Lists or changes the gossip keys on all live members.
-    Keys(KeyOrder),
+    Keys(KeyringOperation),
     /// On the leader: hands leadership to this server, or to the best one.
     TransferLeadership(Option<Uuid>),
     /// On the leader: removes this server from the configuration.

@@ -6,11 +6,11 @@
 //! It opens no socket or file, starts no thread, reads no clock and uses only seeded random numbers, so that the
 //! runtime and the simulator drive it alike.
 
-use crate::act::Act;
+use crate::act::AgentAction;
 use crate::conditions::{self, CONDITION_TAG, ConditionMonitor};
-use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
+use crate::effect::{Answer, Effect, ExitReason, KeyringReport, Ticket};
 use crate::event::Event;
-use crate::order::CannotRecover;
+use crate::order::ClusterRecoveryError;
 use crate::server::role::Role;
 use crate::server::tags::{ClusterTags, Own, OwnServer};
 use crate::server::trust::GossipTrust;
@@ -21,9 +21,9 @@ use lictor_base::metrics::Counts;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
 use lictor_gossip::{
-    Gossip, GossipCounts, JoinKind, KeysTold, Lineage, Member, MemberEvent, MemberStatus, Output, UserEvent,
+    Gossip, GossipCounts, JoinKind, KeyResponse, Lineage, Member, MemberEvent, MemberStatus, Output, UserEvent,
 };
-use lictor_local::Heard;
+use lictor_local::ReceivedEvents;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub struct Agent {
     gossip: Gossip,
     wan: Option<WanPool>,
     role: Option<Role>,
-    owned: crate::owned::Owned,
+    owned: crate::owned::LocalRegistry,
     members: Arc<[Member]>,
     /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
@@ -66,7 +66,7 @@ pub struct Agent {
     /// This server has caught up and knows a leader.
     serves: bool,
     local_changed: bool,
-    user_events: Heard,
+    user_events: ReceivedEvents,
     /// Sent after the view they refer to is published.
     answers: Vec<Effect>,
     counts: Counts,
@@ -75,7 +75,7 @@ pub struct Agent {
     condition_tag: String,
     /// The last member that was logged for using this server's node ID.
     duplicate: Option<SocketAddr>,
-    exit_reason: Option<Ending>,
+    exit_reason: Option<ExitReason>,
 }
 
 /// A leave in progress, and the requests to answer when it is done.
@@ -87,16 +87,16 @@ struct PendingLeave {
 }
 
 /// The components of an agent.
-pub struct Parts {
+pub struct AgentComponents {
     pub facts: Arc<Facts>,
     pub gossip: Gossip,
     pub role: Option<Role>,
-    pub owned: crate::owned::Owned,
+    pub owned: crate::owned::LocalRegistry,
 }
 
 impl Agent {
-    pub fn new(parts: Parts) -> Self {
-        let Parts { facts, mut gossip, mut role, owned } = parts;
+    pub fn new(parts: AgentComponents) -> Self {
+        let AgentComponents { facts, mut gossip, mut role, owned } = parts;
         gossip.set_retry_join(&facts.config.join.names());
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
@@ -119,7 +119,7 @@ impl Agent {
             server_tags,
             serves: false,
             local_changed: true,
-            user_events: Heard::default(),
+            user_events: ReceivedEvents::default(),
             answers: Vec::new(),
             counts: Counts::default(),
             monitor: ConditionMonitor::default(),
@@ -225,17 +225,17 @@ impl Agent {
         }
     }
 
-    fn act(&mut self, now: Instant, ticket: Ticket, act: Act, effects: &mut Vec<Effect>) {
+    fn act(&mut self, now: Instant, ticket: Ticket, act: AgentAction, effects: &mut Vec<Effect>) {
         let done = Effect::Answer { ticket, answer: Answer::Done };
         match act {
-            Act::Local(change) => self.owned.change(now, ticket, *change),
-            Act::RunCheck(id) => self.owned.run_check(now, ticket, &id),
-            Act::Fire(announcement) => {
+            AgentAction::Local(change) => self.owned.change(now, ticket, *change),
+            AgentAction::RunCheck(id) => self.owned.run_check(now, ticket, &id),
+            AgentAction::Fire(announcement) => {
                 let answer = Answer::Fired(self.gossip.fire(now, *announcement));
                 self.answers.push(Effect::Answer { ticket, answer });
             }
-            Act::Leave => self.leave(now, ticket, effects),
-            Act::ForceLeave { node, prune } => {
+            AgentAction::Leave => self.leave(now, ticket, effects),
+            AgentAction::ForceLeave { node, prune } => {
                 if let Some(wan) = &mut self.wan {
                     wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
                 }
@@ -245,56 +245,55 @@ impl Agent {
                 };
                 effects.push(Effect::Answer { ticket, answer });
             }
-            Act::ForceLeaveWan { node, prune } => {
+            AgentAction::ForceLeaveWan { node, prune } => {
                 let is_known = self.wan.as_mut().is_some_and(|wan| wan.force_leave(now, &node, prune));
                 let answer = if is_known { Answer::Done } else { Answer::UnknownMember(node) };
                 self.answers.push(Effect::Answer { ticket, answer });
             }
-            Act::Rejoin(addresses) => self.join(now, addresses, ticket, JoinKind::Remembered),
-            Act::Keys(order) => self.gossip.rekey(now, ticket, order),
-            Act::Turn => effects.push(done),
-            Act::EndSearch => {
+            AgentAction::Rejoin(addresses) => self.join(now, addresses, ticket, JoinKind::Remembered),
+            AgentAction::Keys(order) => self.gossip.rekey(now, ticket, order),
+            AgentAction::Turn => effects.push(done),
+            AgentAction::EndSearch => {
                 self.with_role(Role::end_search);
                 effects.push(done);
             }
-            Act::AnnounceConditions(names) => {
+            AgentAction::AnnounceConditions(names) => {
                 self.condition_tag = names;
                 self.update_tags(now);
                 effects.push(done);
             }
-            Act::Protect(services) => {
+            AgentAction::Protect(services) => {
                 self.owned.protect(&services);
                 effects.push(done);
             }
-            Act::Resync => {
+            AgentAction::Resync => {
                 self.owned.resync(now);
                 effects.push(done);
             }
-            Act::TransferLeadership(to) => match &mut self.role {
+            AgentAction::TransferLeadership(to) => match &mut self.role {
                 Some(role) => role.transfer_leadership(ticket, to, now, effects),
                 None => effects.push(no_leader(ticket)),
             },
-            Act::RemoveServer(node) => match &mut self.role {
+            AgentAction::RemoveServer(node) => match &mut self.role {
                 Some(role) => role.remove_server(ticket, node, now, effects),
                 None => effects.push(no_leader(ticket)),
             },
-            Act::Upgrade(order) => match &mut self.role {
+            AgentAction::Upgrade(order) => match &mut self.role {
                 Some(role) => role.upgrade(ticket, order, now, effects),
                 None => effects.push(no_leader(ticket)),
             },
-            Act::Recover(confirm) => match (&mut self.role, confirm) {
+            AgentAction::Recover(confirm) => match (&mut self.role, confirm) {
                 (Some(role), Some(confirm)) => role.recover(ticket, &confirm, effects),
                 (Some(role), None) => {
                     effects.push(Effect::Answer { ticket, answer: Answer::Recovery(role.prospect()) })
                 }
-                (None, _) => {
-                    effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Err(CannotRecover::NoServer)) })
-                }
+                (None, _) => effects
+                    .push(Effect::Answer { ticket, answer: Answer::Recovery(Err(ClusterRecoveryError::NoServer)) }),
             },
             // The host reads the files and sends `Event::Configure` instead.
-            Act::Reload { .. } | Act::SetToken { .. } => effects.push(done),
+            AgentAction::Reload { .. } | AgentAction::SetToken { .. } => effects.push(done),
             // The host resolves names and sends `Event::Join` instead.
-            Act::Join(_) | Act::JoinConfigured(_) | Act::JoinWan { .. } => {
+            AgentAction::Join(_) | AgentAction::JoinConfigured(_) | AgentAction::JoinWan { .. } => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
             }
         }
@@ -341,7 +340,7 @@ impl Agent {
         self.drain_gossip(now, effects);
         if let Some(role) = &mut self.role {
             if let Err(diverging) = role.finish(now, effects) {
-                self.exit_reason = Some(Ending::Fatal(diverging.to_string()));
+                self.exit_reason = Some(ExitReason::Fatal(diverging.to_string()));
             }
             let serves = role.serves();
             let given_up = role.given_up(now);
@@ -354,7 +353,7 @@ impl Agent {
                 self.drain_gossip(now, effects);
             }
             if self.exit_reason.is_none() {
-                self.exit_reason = given_up.map(Ending::Fatal);
+                self.exit_reason = given_up.map(ExitReason::Fatal);
             }
             let served = std::mem::replace(&mut self.serves, serves);
             if serves && !served {
@@ -484,7 +483,7 @@ impl Agent {
             if self.role.as_ref().is_some_and(Role::is_returning) {
                 effects.push(Effect::MarkDuplicate(holder));
             }
-            self.exit_reason = Some(Ending::Fatal(problem));
+            self.exit_reason = Some(ExitReason::Fatal(problem));
         } else if self.duplicate.replace(holder) != Some(holder) {
             tracing::error!("{problem}; if you do not know that agent, replace the gossip key");
         }
@@ -517,11 +516,11 @@ impl Agent {
         self.local_changed |= self.user_events.hear(event, &self.facts.node_name, &services);
     }
 
-    fn keyring_report(&self, response: KeysTold) -> Holder {
-        let KeysTold { id, name, keys } = response;
+    fn keyring_report(&self, response: KeyResponse) -> KeyringReport {
+        let KeyResponse { id, name, keys } = response;
         let member = self.members.iter().find(|member| member.id == id);
         let is_server = member.is_some_and(Member::is_server);
-        Holder { name, is_server, keys: keys.map_err(|why| why.to_string()) }
+        KeyringReport { name, is_server, keys: keys.map_err(|why| why.to_string()) }
     }
 
     fn alive_count(&self) -> usize {
@@ -538,7 +537,7 @@ impl Agent {
         if let Some(leaving) = self.leaving.take() {
             let tickets = leaving.tickets.into_iter();
             effects.extend(tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::Done }));
-            self.exit_reason = Some(Ending::Left);
+            self.exit_reason = Some(ExitReason::Left);
         }
     }
 

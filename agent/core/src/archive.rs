@@ -91,7 +91,7 @@ pub struct Backup {
 impl Backup {
     /// The backup with this `meta.json` and this `state.bin`.
     #[doc(hidden)]
-    pub fn new(meta: Meta, state: Restore) -> Result<Self, Unfit> {
+    pub fn new(meta: Meta, state: Restore) -> Result<Self, ArchiveError> {
         let census = state.census();
         let store = state.finish()?.without_staging();
         store.is_whole()?;
@@ -102,7 +102,7 @@ impl Backup {
 /// Why a file is not a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Unfit {
+pub enum ArchiveError {
     #[error("the snapshot cannot be read: it is no gzip'd tar, or broken off ({0})")]
     Unreadable(#[from] io::Error),
     #[error("the snapshot is larger than {ARCHIVE_MAX} bytes")]
@@ -171,13 +171,16 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
 }
 
 /// Reads a backup, and checks all of it before returning it.
-pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
+pub fn unpack(input: impl Read) -> Result<Backup, ArchiveError> {
     let (Manifest { meta, .. }, state) = read(input, read_state)?;
     Backup::new(meta, state)
 }
 
 /// Reads an archive, and passes `state.bin` to `decode`. The result is returned once all checksums were verified.
-pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Manifest, T), Unfit> {
+pub fn read<T>(
+    input: impl Read,
+    decode: impl Fn(&mut dyn Read) -> Result<T, ArchiveError>,
+) -> Result<(Manifest, T), ArchiveError> {
     let mut tar = tar::Archive::new(GzDecoder::new(input).take(ARCHIVE_MAX));
     let mut meta = None;
     let mut state = None;
@@ -194,41 +197,41 @@ pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unf
                 io::copy(&mut entry, &mut io::sink())?;
                 state = Some((decoded, entry.sum()));
             }
-            _ => return Err(Unfit::Unexpected(name)),
+            _ => return Err(ArchiveError::Unexpected(name)),
         }
     }
     // Read to the very end, where gzip's own checksum is.
     let mut rest = tar.into_inner();
     io::copy(&mut rest, &mut io::sink())?;
     if rest.limit() == 0 {
-        return Err(Unfit::TooLarge);
+        return Err(ArchiveError::TooLarge);
     }
-    let (meta, meta_sum) = meta.ok_or(Unfit::Missing(META))?;
-    let (state, state_sum) = state.ok_or(Unfit::Missing(STATE))?;
-    let sums = sums.ok_or(Unfit::Missing(SUMS))?;
+    let (meta, meta_sum) = meta.ok_or(ArchiveError::Missing(META))?;
+    let (state, state_sum) = state.ok_or(ArchiveError::Missing(STATE))?;
+    let sums = sums.ok_or(ArchiveError::Missing(SUMS))?;
     let sums = String::from_utf8_lossy(&sums);
     let sums: BTreeMap<&str, &str> =
         sums.lines().filter_map(|line| line.split_once("  ")).map(|(sum, name)| (name, sum)).collect();
     for (name, sum) in [(META, meta_sum), (STATE, state_sum)] {
         if sums.get(name).copied() != Some(hex(&sum).as_str()) {
-            return Err(Unfit::Checksum(name));
+            return Err(ArchiveError::Checksum(name));
         }
     }
     Ok((serde_json::from_slice(&meta)?, state))
 }
 
-fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
+fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), ArchiveError> {
     let mut text = Vec::new();
     let mut entry = HashingReader::new(entry.take(TEXT_MAX + 1));
     entry.read_to_end(&mut text)?;
     if text.len() as u64 > TEXT_MAX {
-        return Err(Unfit::TooLarge);
+        return Err(ArchiveError::TooLarge);
     }
     Ok((text, entry.sum()))
 }
 
 /// Decodes lictor's own `state.bin`.
-pub fn read_state(entry: &mut dyn Read) -> Result<Restore, Unfit> {
+pub fn read_state(entry: &mut dyn Read) -> Result<Restore, ArchiveError> {
     let mut restore = Restore::new();
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {

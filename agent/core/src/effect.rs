@@ -1,7 +1,7 @@
 //! Everything the agent does to the outside world: one closed enum, carried out in order by the runtime or the
 //! simulator.
 
-use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
+use crate::order::{ClusterRecoveryError, OperationError, RecoveryPlan, Reloaded};
 use crate::report::ReplicaReport;
 use crate::unserved::Unserved;
 use crate::upgrade::UpgradeStatus;
@@ -12,7 +12,7 @@ use lictor_catalog::{Command, Index, Outcome, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::State;
 use lictor_consensus::{EngineId, Envelope, Write};
-use lictor_gossip::{ClusterHistory, Key, Lineage, NotFired, UserEvent};
+use lictor_gossip::{ClusterHistory, FireError, Key, Lineage, UserEvent};
 use lictor_local::checks::{Probe, Run};
 use lictor_local::{Credential, Refused, SyncTicket, Ticket as PersistTicket, Write as Record};
 use std::net::SocketAddr;
@@ -143,7 +143,7 @@ pub enum Effect {
     /// The problems that gossip, anti-entropy and the server's role have now.
     Conditions(Vec<Condition>),
     /// The agent must stop, for this reason.
-    Exit(Ending),
+    Exit(ExitReason),
     /// An effect of the WAN pool.
     Wan(WanEffect),
     /// Send this to a peer's server port, if its release supports reports. It may be lost.
@@ -166,7 +166,7 @@ pub enum WanEffect {
 
 /// Why an agent stops by itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Ending {
+pub enum ExitReason {
     #[error("left the cluster")]
     Left,
     #[error("{0}")]
@@ -193,20 +193,20 @@ pub enum Answer {
         report: bool,
     },
     /// A user event was fired, or why not.
-    Fired(Result<Arc<UserEvent>, NotFired>),
+    Fired(Result<Arc<UserEvent>, FireError>),
     /// Done; used for actions that cannot fail.
     Done,
     UnknownMember(String),
     /// Each live member's response to a keyring operation.
     Keys {
         listed: bool,
-        holders: Vec<Holder>,
+        holders: Vec<KeyringReport>,
     },
     /// Another server leads now.
     Transferred,
-    CannotOperate(CannotOperate),
+    CannotOperate(OperationError),
     /// What a recovery would do or did, or why there is none.
-    Recovery(Result<Prospect, CannotRecover>),
+    Recovery(Result<RecoveryPlan, ClusterRecoveryError>),
     /// A write was proposed, but this server cannot store it. Its outcome is unknown.
     DiskFailed,
     Upgrade(Box<UpgradeStatus>),
@@ -214,7 +214,7 @@ pub enum Answer {
 
 /// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct KeyringReport {
     pub name: NodeName,
     pub is_server: bool,
     /// Its gossip keys, the primary one first.
@@ -223,7 +223,7 @@ pub struct Holder {
 
 /// The result of a write of anti-entropy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pushed {
+pub enum PushResult {
     Applied(Outcome),
     /// Anti-entropy tries it again later.
     Failed,

@@ -1,7 +1,7 @@
 //! Everything the agent reacts to: one closed enum.
 
-use crate::act::Act;
-use crate::effect::{Pushed, ServerClaim, Ticket};
+use crate::act::AgentAction;
+use crate::effect::{PushResult, ServerClaim, Ticket};
 use crate::owned::Settings;
 use crate::report::{Digest, ReplicaReport};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};
 use lictor_gossip::DialError;
 use lictor_local::checks::{Outcome, Run};
-use lictor_local::{Fetched, SyncTicket, Ticket as PersistTicket};
+use lictor_local::{FetchResult, SyncTicket, Ticket as PersistTicket};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -85,7 +85,7 @@ pub enum Event {
     },
     Act {
         ticket: Ticket,
-        act: Act,
+        act: AgentAction,
     },
     /// Names in `retry_join` were resolved.
     Join {
@@ -102,11 +102,11 @@ pub enum Event {
     /// The rows of this node in the catalog, for anti-entropy.
     Fetched {
         ticket: SyncTicket,
-        rows: Option<Fetched>,
+        rows: Option<FetchResult>,
     },
     Pushed {
         ticket: SyncTicket,
-        result: Pushed,
+        result: PushResult,
     },
     /// Anti-entropy could not reach any server; it keeps trying.
     Held,

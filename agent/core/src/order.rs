@@ -5,7 +5,7 @@ use serde::Serialize;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How long an operation may take; then the answer is [`CannotOperate::Late`].
+/// How long an operation may take; then the answer is [`OperationError::Late`].
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of operations in progress.
 pub(crate) const ORDERS_MAX: usize = 64;
@@ -13,7 +13,7 @@ pub(crate) const ORDERS_MAX: usize = 64;
 /// Why an operation is refused. Nothing has changed, except where the text says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum CannotOperate {
+pub enum OperationError {
     #[error("server {0} is not another voter of this cluster: see `operator raft list-peers`")]
     NotAVoter(Uuid),
     #[error("no other voter is alive to take leadership: start one first")]
@@ -54,7 +54,7 @@ pub struct Reloaded {
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "Prospect")]
-pub struct Prospect {
+pub struct RecoveryPlan {
     /// The voters that are given up.
     pub given_up: Vec<String>,
     /// Living voters whose `raft` directory has to be emptied, after which they join anew.
@@ -70,7 +70,7 @@ pub struct Prospect {
 /// Why a recovery is refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum CannotRecover {
+pub enum ClusterRecoveryError {
     #[error("this server takes part in no cluster: there is nothing to recover")]
     NoCluster,
     #[error(

@@ -1,13 +1,13 @@
 //! The services and checks of this agent: local state, its anti-entropy, and the requests that wait for either.
 
-use crate::effect::{Answer, Effect, Pushed, Ticket};
+use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
-    Acceptance, Change, Credential, Effect as LocalEffect, Fetched, Key, Local, LocalOptions, Refused, ServiceSpec,
+    Acceptance, Change, Credential, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions, Refused, ServiceSpec,
     Sync, SyncEffect, SyncError, SyncOptions, SyncTicket,
 };
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ struct PendingDrain {
 }
 
 /// See the module documentation.
-pub struct Owned {
+pub struct LocalRegistry {
     local: Local,
     sync: Sync,
     rng: Rng,
@@ -93,7 +93,7 @@ enum ServerReachability {
     Unreachable,
 }
 
-impl Owned {
+impl LocalRegistry {
     #[must_use]
     /// `records` are those that the last process left, each with the name of its file.
     pub fn start(settings: Settings, records: Vec<(String, Vec<u8>)>, rng: Rng, now: Instant) -> Self {
@@ -183,11 +183,11 @@ impl Owned {
 
     /// Applies a drain that the servers accepted. If they accepted one that is not applied here, because the response
     /// was lost or late, anti-entropy removes its check.
-    fn finish_drain(&mut self, now: Instant, drain: PendingDrain, pushed: &Pushed) {
+    fn finish_drain(&mut self, now: Instant, drain: PendingDrain, pushed: &PushResult) {
         let refused = match pushed {
-            Pushed::Applied(Applied::Refused(refusal)) => Refused::DrainRefused(Box::new(refusal.clone())),
-            Pushed::Applied(_) => return self.apply(now, drain.ticket, drain.change),
-            Pushed::Failed => Refused::DrainUnconfirmed,
+            PushResult::Applied(Applied::Refused(refusal)) => Refused::DrainRefused(Box::new(refusal.clone())),
+            PushResult::Applied(_) => return self.apply(now, drain.ticket, drain.change),
+            PushResult::Failed => Refused::DrainUnconfirmed,
         };
         self.answers.push((drain.ticket, Err(refused)));
     }
@@ -302,7 +302,7 @@ impl Owned {
     }
 
     /// The result of an [`Effect::Fetch`]; `None` if no server responded.
-    pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<Fetched>) {
+    pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<FetchResult>) {
         self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
         let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));
         self.sync.fetched(now, ticket, rows, &mut self.local, &mut self.rng, &mut self.sync_effects);
@@ -311,23 +311,23 @@ impl Owned {
     }
 
     /// The result of an [`Effect::Push`].
-    pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: Pushed) {
+    pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: PushResult) {
         self.servers =
-            if pushed == Pushed::Failed { ServerReachability::Unreachable } else { ServerReachability::Reachable };
+            if pushed == PushResult::Failed { ServerReachability::Unreachable } else { ServerReachability::Reachable };
         // Apply the drain first. Otherwise anti-entropy would find its check only in the catalog, and remove it.
         if let Some(drain) = self.pending_drains.remove(&ticket) {
             self.finish_drain(now, drain, &pushed);
         }
         let result = match pushed {
-            Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
+            PushResult::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
                 Err(SyncError::Denied(why))
             }
-            Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) => {
+            PushResult::Applied(Applied::Refused(Refusal::Denied { why, rule })) => {
                 Err(SyncError::Denied(format!("{}; use a token with the rule {rule}", why.trim_end_matches('.'))))
             }
-            Pushed::Applied(Applied::Refused(refusal)) => Err(SyncError::Refused(refusal)),
-            Pushed::Applied(_) => Ok(()),
-            Pushed::Failed => Err(SyncError::Failed("no server took it".to_owned())),
+            PushResult::Applied(Applied::Refused(refusal)) => Err(SyncError::Refused(refusal)),
+            PushResult::Applied(_) => Ok(()),
+            PushResult::Failed => Err(SyncError::Failed("no server took it".to_owned())),
         };
         self.sync.pushed(now, ticket, result, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
@@ -432,7 +432,7 @@ mod tests {
     use serde_json::json;
 
     /// Ends a turn, and returns everything that the agent wants done.
-    fn finish(owned: &mut Owned, now: Instant) -> Vec<Effect> {
+    fn finish(owned: &mut LocalRegistry, now: Instant) -> Vec<Effect> {
         let mut effects = Vec::new();
         owned.finish(now, &mut effects);
         effects.extend(owned.answers());
@@ -444,12 +444,12 @@ mod tests {
     }
 
     /// An agent that has not read the catalog yet and was asked to register a service.
-    fn asked() -> (Owned, Instant) {
+    fn asked() -> (LocalRegistry, Instant) {
         let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
         let (local, sync) = Default::default();
         let settings = Settings { node, local, sync, services: Vec::new(), checks: Vec::new() };
         let now = Instant(1_000_000_000);
-        let mut owned = Owned::start(settings, Vec::new(), Rng::new(7), now);
+        let mut owned = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
         let spec = ServiceSpec::parse(&json!({"Name": "web"})).expect("a service");
         owned.change(now, 1, Change::RegisterService { spec, replace_checks: false });
         assert!(!answered(&finish(&mut owned, now)), "no server was asked yet");
@@ -465,13 +465,13 @@ mod tests {
             Effect::Fetch { ticket, .. } => Some(*ticket),
             _ => None,
         });
-        owned.fetched(now, fetch.expect("what there is"), Some(Fetched::Rows(Box::default())));
+        owned.fetched(now, fetch.expect("what there is"), Some(FetchResult::Rows(Box::default())));
         for write in ["the node", "the service"] {
             let effects = finish(&mut owned, now);
             assert!(!answered(&effects), "{write} is on its way");
             for effect in &effects {
                 if let Effect::Push { ticket, .. } = effect {
-                    owned.pushed(now, *ticket, Pushed::Applied(Applied::Done));
+                    owned.pushed(now, *ticket, PushResult::Applied(Applied::Done));
                 }
             }
         }
@@ -487,7 +487,7 @@ mod tests {
         assert!(answered(&finish(&mut owned, expires)));
     }
 
-    fn pass(owned: &mut Owned, now: Instant) -> bool {
+    fn pass(owned: &mut LocalRegistry, now: Instant) -> bool {
         let change =
             Change::UpdateCheck { id: "ttl".into(), status: lictor_catalog::Status::Passing, output: String::new() };
         owned.change(now, 1, change);
@@ -527,7 +527,7 @@ mod tests {
             checks: Vec::new(),
         };
         let now = Instant(1);
-        let mut owned = Owned::start(settings, Vec::new(), Rng::new(7), now);
+        let mut owned = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
         owned.server_known(now);
         let mut effects = Vec::new();
         assert!(owned.finish(now, &mut effects));
@@ -539,9 +539,10 @@ mod tests {
         let mut store = Store::default();
         let register = Register { node, skip_node_update: false, service: Some(service), checks: Vec::new() };
         store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
-        let tags = |owned: &mut Owned| owned.view().0.values().flat_map(|row| row.tags.clone()).collect::<Vec<_>>();
+        let tags =
+            |owned: &mut LocalRegistry| owned.view().0.values().flat_map(|row| row.tags.clone()).collect::<Vec<_>>();
         assert_eq!(tags(&mut owned), ["a"]);
-        owned.fetched(now, ticket, Some(Fetched::Rows(Box::new(store))));
+        owned.fetched(now, ticket, Some(FetchResult::Rows(Box::new(store))));
         assert!(owned.finish(now, &mut Vec::new()), "readers must see them");
         assert_eq!(tags(&mut owned), ["b"]);
         assert!(!owned.finish(now, &mut Vec::new()), "and once only");

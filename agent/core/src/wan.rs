@@ -15,7 +15,7 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
 use lictor_gossip::{
-    BadKey, FEDERATED_TAG, Gossip, GossipConfig, Identity, Key, Member, MemberEvent, MemberStatus, Output,
+    FEDERATED_TAG, Gossip, GossipConfig, Identity, Key, KeyLengthError, Member, MemberEvent, MemberStatus, Output,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -75,7 +75,13 @@ impl WanPool {
         self.gossip.allow_plaintext(plaintext);
     }
 
-    pub fn new(facts: Arc<Facts>, config: GossipConfig, me: Identity, rng: Rng, now: Instant) -> Result<Self, BadKey> {
+    pub fn new(
+        facts: Arc<Facts>,
+        config: GossipConfig,
+        me: Identity,
+        rng: Rng,
+        now: Instant,
+    ) -> Result<Self, KeyLengthError> {
         let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: None }.tags();
         tags.insert("acls".to_owned(), u8::from(facts.config.acl.enabled).to_string());
         tags.insert("role".to_owned(), "consul".to_owned());

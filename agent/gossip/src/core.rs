@@ -9,7 +9,7 @@ use super::digest::DigestState;
 use super::exchange::PendingDial;
 use super::identity::{Codec, Identity};
 use super::join::PendingJoin;
-use super::keyring::{BadKey, Keyring};
+use super::keyring::{KeyLengthError, Keyring};
 use super::lineage::{LINEAGE_TAG, Lineage};
 use super::link::Link;
 use super::member::{Member, MemberStatus, is_server};
@@ -142,7 +142,7 @@ impl Gossip {
     /// An agent that knows no other member. It sends nothing until it joins a member or a member joins it.
     ///
     /// # Errors
-    /// [`BadKey`] when the key does not have a length that AES supports.
+    /// [`KeyLengthError`] when the key does not have a length that AES supports.
     pub fn new(
         config: GossipConfig,
         me: Identity,
@@ -150,7 +150,7 @@ impl Gossip {
         tags: BTreeMap<String, String>,
         mut rng: Rng,
         now: Instant,
-    ) -> Result<Self, BadKey> {
+    ) -> Result<Self, KeyLengthError> {
         let seal = Seal::new(&config.keys, &config.datacenter, &config.label, config.nonce_seed)?;
         let swim_config = super::swim::config(&config, seal.overhead());
         let swim_rng = rng.split().generator().clone();
@@ -214,9 +214,9 @@ impl Gossip {
     /// Replaces the keys, for a pool that shares those of another.
     ///
     /// # Errors
-    /// [`BadKey`]; the old keys stay.
+    /// [`KeyLengthError`]; the old keys stay.
     #[doc(hidden)]
-    pub fn set_keys(&mut self, keys: &[super::keyring::Key]) -> Result<(), BadKey> {
+    pub fn set_keys(&mut self, keys: &[super::keyring::Key]) -> Result<(), KeyLengthError> {
         *self.seal.keyring() = Keyring::new(keys)?;
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use super::core::Gossip;
 use super::identity::Identity;
-use super::keyring::{BadKey, Key, NONCE};
+use super::keyring::{Key, KeyLengthError, NONCE};
 use super::lineage::Lineage;
 use super::output::JoinError;
 use super::seal::{Kind, Seal};
@@ -152,17 +152,17 @@ impl Gossip {
 
 /// Tests whether a member has the same gossip key and datacenter, without joining. The request is a push/pull for a
 /// member that does not exist, which every release refuses after it has checked both.
-pub struct Inquiry {
+pub struct CompatibilityProbe {
     seal: Seal,
     datacenter: String,
 }
 
-impl Inquiry {
+impl CompatibilityProbe {
     /// `nonce_seed` must be random.
     ///
     /// # Errors
-    /// [`BadKey`] when a key does not have a length that AES supports.
-    pub fn new(keys: &[Key], datacenter: &str, nonce_seed: [u8; NONCE]) -> Result<Self, BadKey> {
+    /// [`KeyLengthError`] when a key does not have a length that AES supports.
+    pub fn new(keys: &[Key], datacenter: &str, nonce_seed: [u8; NONCE]) -> Result<Self, KeyLengthError> {
         Ok(Self { seal: Seal::new(keys, datacenter, "", nonce_seed)?, datacenter: datacenter.to_owned() })
     }
 

@@ -21,7 +21,7 @@ impl Key {
     }
 
     /// The key, if it can encrypt.
-    pub fn checked(self) -> Result<Self, BadKey> {
+    pub fn checked(self) -> Result<Self, KeyLengthError> {
         Cipher::new(&self).map(|_usable| self)
     }
 }
@@ -41,11 +41,11 @@ impl std::fmt::Debug for Key {
 /// A key of a length that AES does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("has {0} bytes; a key has 16, 24 or 32: `lictor keygen` makes one")]
-pub struct BadKey(pub usize);
+pub struct KeyLengthError(pub usize);
 
 /// An operation on the keyring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyOrder {
+pub enum KeyringOperation {
     List,
     /// Accept this key for decryption.
     Install(Key),
@@ -54,17 +54,17 @@ pub enum KeyOrder {
     Remove(Key),
 }
 
-impl KeyOrder {
+impl KeyringOperation {
     /// Whether a member with these keys could carry it out.
     #[doc(hidden)]
-    pub fn check(&self, keys: &[Key]) -> Result<(), KeyRefused> {
-        Keyring::new(keys).or(Err(KeyRefused::Length))?.apply(self, true)
+    pub fn check(&self, keys: &[Key]) -> Result<(), KeyringError> {
+        Keyring::new(keys).or(Err(KeyringError::Length))?.apply(self, true)
     }
 }
 
 /// Why a member refuses a keyring operation. Clients match on some of these messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum KeyRefused {
+pub enum KeyringError {
     #[error("Keyring is empty (encryption not enabled)")]
     Empty,
     #[error("No keyring to modify (encryption not enabled)")]
@@ -92,9 +92,9 @@ enum Cipher {
 }
 
 impl Cipher {
-    fn new(key: &Key) -> Result<Self, BadKey> {
+    fn new(key: &Key) -> Result<Self, KeyLengthError> {
         let key = key.reveal();
-        let bad = BadKey(key.len());
+        let bad = KeyLengthError(key.len());
         Ok(match key.len() {
             16 => Self::Aes128(Box::new(Aes128Gcm::new_from_slice(key).or(Err(bad))?)),
             24 => Self::Aes192(Box::new(AesGcm::new_from_slice(key).or(Err(bad))?)),
@@ -108,7 +108,7 @@ impl Cipher {
 pub(super) struct Keyring(Vec<(Key, Cipher)>);
 
 impl Keyring {
-    pub(super) fn new(keys: &[Key]) -> Result<Self, BadKey> {
+    pub(super) fn new(keys: &[Key]) -> Result<Self, KeyLengthError> {
         keys.iter().map(|key| Ok((key.clone(), Cipher::new(key)?))).collect::<Result<_, _>>().map(Self)
     }
 
@@ -148,32 +148,32 @@ impl Keyring {
     }
 
     /// Applies an operation. With `dry_run`, only checks that it could.
-    pub(super) fn apply(&mut self, order: &KeyOrder, dry_run: bool) -> Result<(), KeyRefused> {
+    pub(super) fn apply(&mut self, order: &KeyringOperation, dry_run: bool) -> Result<(), KeyringError> {
         let position = |key: &Key| self.0.iter().position(|(known, _)| known == key);
         match order {
-            KeyOrder::List if self.is_empty() => Err(KeyRefused::Empty),
-            KeyOrder::List => Ok(()),
-            _ if self.is_empty() => Err(KeyRefused::Off),
-            KeyOrder::Install(key) => match position(key) {
+            KeyringOperation::List if self.is_empty() => Err(KeyringError::Empty),
+            KeyringOperation::List => Ok(()),
+            _ if self.is_empty() => Err(KeyringError::Off),
+            KeyringOperation::Install(key) => match position(key) {
                 Some(_) => Ok(()),
-                None if self.0.len() >= KEYS_MAX => Err(KeyRefused::Full),
+                None if self.0.len() >= KEYS_MAX => Err(KeyringError::Full),
                 None => {
-                    let cipher = Cipher::new(key).or(Err(KeyRefused::Length))?;
+                    let cipher = Cipher::new(key).or(Err(KeyringError::Length))?;
                     if !dry_run {
                         self.0.push((key.clone(), cipher));
                     }
                     Ok(())
                 }
             },
-            KeyOrder::Use(key) => {
-                let position = position(key).ok_or(KeyRefused::Unknown)?;
+            KeyringOperation::Use(key) => {
+                let position = position(key).ok_or(KeyringError::Unknown)?;
                 if !dry_run {
                     self.0[..=position].rotate_right(1);
                 }
                 Ok(())
             }
-            KeyOrder::Remove(key) => match position(key) {
-                Some(0) => Err(KeyRefused::Primary),
+            KeyringOperation::Remove(key) => match position(key) {
+                Some(0) => Err(KeyringError::Primary),
                 Some(position) if !dry_run => {
                     self.0.remove(position);
                     Ok(())
@@ -195,25 +195,25 @@ mod tests {
     #[test]
     fn keys_come_take_over_and_go() {
         let mut ring = Keyring::new(&[key(1)]).expect("a good key");
-        let mut check = |order: KeyOrder, expected: Result<(), KeyRefused>, left: &[u8]| {
+        let mut check = |order: KeyringOperation, expected: Result<(), KeyringError>, left: &[u8]| {
             let before = ring.keys();
             assert_eq!(ring.apply(&order, true), expected, "{order:?}");
             assert_eq!(ring.keys(), before, "a trial changes nothing");
             assert_eq!(ring.apply(&order, false), expected, "{order:?}");
             assert_eq!(ring.keys(), left.iter().map(|byte| key(*byte)).collect::<Vec<_>>(), "{order:?}");
         };
-        check(KeyOrder::Use(key(2)), Err(KeyRefused::Unknown), &[1]);
-        check(KeyOrder::Install(key(2)), Ok(()), &[1, 2]);
-        check(KeyOrder::Install(key(3)), Ok(()), &[1, 2, 3]);
-        check(KeyOrder::Install(key(2)), Ok(()), &[1, 2, 3]);
-        check(KeyOrder::Use(key(3)), Ok(()), &[3, 1, 2]);
-        check(KeyOrder::Remove(key(3)), Err(KeyRefused::Primary), &[3, 1, 2]);
-        check(KeyOrder::Remove(key(1)), Ok(()), &[3, 2]);
-        check(KeyOrder::Remove(key(1)), Ok(()), &[3, 2]);
-        check(KeyOrder::Install(Key::from(vec![0; 17])), Err(KeyRefused::Length), &[3, 2]);
+        check(KeyringOperation::Use(key(2)), Err(KeyringError::Unknown), &[1]);
+        check(KeyringOperation::Install(key(2)), Ok(()), &[1, 2]);
+        check(KeyringOperation::Install(key(3)), Ok(()), &[1, 2, 3]);
+        check(KeyringOperation::Install(key(2)), Ok(()), &[1, 2, 3]);
+        check(KeyringOperation::Use(key(3)), Ok(()), &[3, 1, 2]);
+        check(KeyringOperation::Remove(key(3)), Err(KeyringError::Primary), &[3, 1, 2]);
+        check(KeyringOperation::Remove(key(1)), Ok(()), &[3, 2]);
+        check(KeyringOperation::Remove(key(1)), Ok(()), &[3, 2]);
+        check(KeyringOperation::Install(Key::from(vec![0; 17])), Err(KeyringError::Length), &[3, 2]);
         let mut none = Keyring::new(&[]).expect("no keys");
-        assert_eq!(none.apply(&KeyOrder::Install(key(1)), false), Err(KeyRefused::Off));
-        assert_eq!(none.apply(&KeyOrder::List, false), Err(KeyRefused::Empty));
+        assert_eq!(none.apply(&KeyringOperation::Install(key(1)), false), Err(KeyringError::Off));
+        assert_eq!(none.apply(&KeyringOperation::List, false), Err(KeyringError::Empty));
         assert_eq!(format!("{:?}", key(1)), "Key(hidden)");
     }
 }

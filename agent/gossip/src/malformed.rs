@@ -6,9 +6,9 @@ use super::keyring::Key;
 use super::output::Output;
 use super::seal::{Kind, Seal};
 use super::wire::{self, Item, Numbered, Request, Response};
-use super::{Announcement, GossipConfig, JoinError, NotFired, UserEvent};
+use super::{EventRequest, FireError, GossipConfig, JoinError, UserEvent};
 use bytes::Bytes;
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub fn envelope(bytes: &[u8]) -> Verdict {
             match seal.open(kind, bytes) {
                 Ok(payload) => {
                     let closed = seal.wrap(kind, &payload);
-                    survives(&payload, |_| &closed, |bytes| seal.open(kind, bytes));
+                    assert_round_trip(&payload, |_| &closed, |bytes| seal.open(kind, bytes));
                     accepted = true;
                 }
                 Err(why) => open_error = Some(why),
@@ -60,7 +60,7 @@ pub fn envelopes() -> Seeds {
 pub fn packet(payload: &[u8]) -> Verdict {
     if let Some((swim, items)) = wire::split(payload, |_, _| false) {
         for item in &items {
-            survives(item, wire::write, |bytes| wire::read::<Item>(bytes).ok_or(()));
+            assert_round_trip(item, wire::write, |bytes| wire::read::<Item>(bytes).ok_or(()));
         }
         if let Ok(swim) = SwimMessage::read(swim) {
             let written = swim.write().expect("what was read can be written");
@@ -113,7 +113,7 @@ pub fn packets() -> Seeds {
 }
 
 /// Fires an event at one agent, and asserts that another one receives it.
-pub fn fire(announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
+pub fn fire(announcement: EventRequest) -> Result<Arc<UserEvent>, FireError> {
     let (mut first, mut second) = pair();
     let fired = first.fire(NOW, announcement)?;
     let mut packets = Vec::new();
@@ -134,7 +134,7 @@ pub fn fire(announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
 /// The payload of a TCP request. It must always get a response that can be decoded.
 pub fn request(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Request>>(payload) {
-        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Request>>(bytes).ok_or(()));
+        assert_round_trip(&numbered, wire::write, |bytes| wire::read::<Numbered<Request>>(bytes).ok_or(()));
     }
     let mut gossip = pair().0;
     let sealed = gossip.seal.wrap(Kind::Request, payload);
@@ -166,7 +166,7 @@ pub fn requests() -> Seeds {
 /// The payload of a response to a join.
 pub fn answer(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Response>>(payload) {
-        survives(&numbered, wire::write, |bytes| wire::read::<Numbered<Response>>(bytes).ok_or(()));
+        assert_round_trip(&numbered, wire::write, |bytes| wire::read::<Numbered<Response>>(bytes).ok_or(()));
     }
     let mut gossip = agent(3);
     let (dial, _) = dialled(&mut gossip);
@@ -198,7 +198,7 @@ fn sample_event() -> UserEvent {
         id: Uuid::from_u128(77),
         time: 9,
         version: 1,
-        announcement: Announcement {
+        announcement: EventRequest {
             name: "deploy".to_owned(),
             payload: b"payload".to_vec(),
             node_filter: filter("^n"),

@@ -4,7 +4,7 @@ use super::history::ClusterHistory;
 use super::keyring::Key;
 use super::lineage::Lineage;
 use super::member::Member;
-use super::rekey::KeysTold;
+use super::rekey::KeyResponse;
 use super::user_event::UserEvent;
 use super::wire::JoinRefused;
 use bytes::Bytes;
@@ -65,7 +65,7 @@ pub enum Output {
         ticket: u64,
         /// Whether the operation only listed the keys.
         listed: bool,
-        told: Vec<KeysTold>,
+        told: Vec<KeyResponse>,
     },
     /// The keyring has changed; the host should persist these keys.
     Rekeyed(Vec<Key>),

@@ -3,7 +3,7 @@
 
 use super::core::Gossip;
 use super::exchange::DialPurpose;
-use super::keyring::{Key, KeyOrder, KeyRefused};
+use super::keyring::{Key, KeyringError, KeyringOperation};
 use super::output::{JoinError, Output};
 use super::wire::{Request, Response};
 use lictor_base::time::Instant;
@@ -22,18 +22,18 @@ const RESERVATION_TTL: Duration = Duration::from_secs(10);
 
 /// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeysTold {
+pub struct KeyResponse {
     pub id: Uuid,
     pub name: NodeName,
     /// Its keys, the primary key first.
-    pub keys: Result<Vec<Key>, NoKeys>,
+    pub keys: Result<Vec<Key>, KeyResponseError>,
 }
 
 /// Why a keyring operation failed at one member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoKeys {
+pub enum KeyResponseError {
     #[error(transparent)]
-    Refused(#[from] KeyRefused),
+    Refused(#[from] KeyringError),
     #[error(transparent)]
     Silent(JoinError),
     #[error("it does not understand: its release cannot change keys while it runs, so upgrade it")]
@@ -43,39 +43,39 @@ pub enum NoKeys {
 /// A keyring operation in progress.
 #[derive(Debug)]
 pub(super) struct Rekeying {
-    order: KeyOrder,
+    order: KeyringOperation,
     /// Whether this is the first phase, in which members only check the operation.
     dry_run: bool,
     since: Instant,
     /// Members that are still to be asked.
     waiting: Vec<(Uuid, NodeName, SocketAddr)>,
     in_flight: usize,
-    told: Vec<KeysTold>,
+    told: Vec<KeyResponse>,
 }
 
 impl Gossip {
     /// Runs a keyring operation on all live members. [`Output::Keys`] reports the result.
-    pub fn rekey(&mut self, now: Instant, ticket: u64, order: KeyOrder) {
-        let dry_run = order != KeyOrder::List;
-        let is_change = |other: &Rekeying| other.order != KeyOrder::List;
+    pub fn rekey(&mut self, now: Instant, ticket: u64, order: KeyringOperation) {
+        let dry_run = order != KeyringOperation::List;
+        let is_change = |other: &Rekeying| other.order != KeyringOperation::List;
         if dry_run && (self.rekeying.values().any(is_change) || self.is_reserved(now, self.meta.id)) {
-            return self.refuse_rekey(ticket, KeyRefused::Busy);
+            return self.refuse_rekey(ticket, KeyringError::Busy);
         }
         self.start_rekey_phase(now, ticket, order, dry_run);
         self.flush(now);
     }
 
     /// This agent's own response, as the first in the list.
-    fn own_response(&self, keys: Result<Vec<Key>, KeyRefused>) -> Vec<KeysTold> {
-        vec![KeysTold { id: self.meta.id, name: self.meta.name.clone(), keys: keys.map_err(NoKeys::from) }]
+    fn own_response(&self, keys: Result<Vec<Key>, KeyringError>) -> Vec<KeyResponse> {
+        vec![KeyResponse { id: self.meta.id, name: self.meta.name.clone(), keys: keys.map_err(KeyResponseError::from) }]
     }
 
-    fn refuse_rekey(&mut self, ticket: u64, why: KeyRefused) {
+    fn refuse_rekey(&mut self, ticket: u64, why: KeyringError) {
         let told = self.own_response(Err(why));
         self.out.push(Output::Keys { ticket, listed: false, told });
     }
 
-    fn start_rekey_phase(&mut self, now: Instant, ticket: u64, order: KeyOrder, dry_run: bool) {
+    fn start_rekey_phase(&mut self, now: Instant, ticket: u64, order: KeyringOperation, dry_run: bool) {
         let own = self.apply_key_operation(now, self.meta.id, &order, dry_run);
         let told = self.own_response(own);
         let living = self.table.live().map(|entry| entry.identity);
@@ -104,7 +104,7 @@ impl Gossip {
             if self.dial(now, address, DialPurpose::Keys { ticket, id, name: name.clone() }, request) {
                 rekeying.in_flight += 1;
             } else {
-                rekeying.told.push(KeysTold { id, name, keys: Err(NoKeys::Silent(JoinError::TooMany)) });
+                rekeying.told.push(KeyResponse { id, name, keys: Err(KeyResponseError::Silent(JoinError::TooMany)) });
             }
         }
         if rekeying.in_flight > 0 {
@@ -114,9 +114,9 @@ impl Gossip {
                 return self.start_rekey_phase(now, ticket, rekeying.order, false);
             }
             // The first reservations could expire before the second phase reaches their members.
-            self.refuse_rekey(ticket, KeyRefused::Late);
+            self.refuse_rekey(ticket, KeyringError::Late);
         } else {
-            let listed = rekeying.order == KeyOrder::List;
+            let listed = rekeying.order == KeyringOperation::List;
             self.out.push(Output::Keys { ticket, listed, told: rekeying.told });
         }
     }
@@ -133,13 +133,13 @@ impl Gossip {
         let Some(rekeying) = self.rekeying.get_mut(&ticket) else { return };
         rekeying.in_flight -= 1;
         let keys = match response {
-            Ok(Response::Keys(keys)) => keys.map_err(NoKeys::from),
-            Ok(Response::Refused(refused)) => Err(NoKeys::Silent(refused.into())),
-            Ok(_) => Err(NoKeys::Silent(JoinError::Unreadable)),
-            Err(JoinError::Unreadable) => Err(NoKeys::Old),
-            Err(error) => Err(NoKeys::Silent(error)),
+            Ok(Response::Keys(keys)) => keys.map_err(KeyResponseError::from),
+            Ok(Response::Refused(refused)) => Err(KeyResponseError::Silent(refused.into())),
+            Ok(_) => Err(KeyResponseError::Silent(JoinError::Unreadable)),
+            Err(JoinError::Unreadable) => Err(KeyResponseError::Old),
+            Err(error) => Err(KeyResponseError::Silent(error)),
         };
-        rekeying.told.push(KeysTold { id, name, keys });
+        rekeying.told.push(KeyResponse { id, name, keys });
         self.continue_rekey(now, ticket);
     }
 
@@ -153,12 +153,12 @@ impl Gossip {
         &mut self,
         now: Instant,
         by: Uuid,
-        order: &KeyOrder,
+        order: &KeyringOperation,
         dry_run: bool,
-    ) -> Result<Vec<Key>, KeyRefused> {
-        let changes = *order != KeyOrder::List;
+    ) -> Result<Vec<Key>, KeyringError> {
+        let changes = *order != KeyringOperation::List;
         if changes && self.is_reserved(now, by) {
-            return Err(KeyRefused::Busy);
+            return Err(KeyringError::Busy);
         }
         let is_federated = |meta: &super::wire::NodeMeta| meta.tags.contains_key(FEDERATED_TAG);
         if changes
@@ -167,7 +167,7 @@ impl Gossip {
             && is_federated(&self.meta)
             && !self.table.metas.get(&by).is_some_and(is_federated)
         {
-            return Err(KeyRefused::Federated);
+            return Err(KeyringError::Federated);
         }
         let keyring = self.seal.keyring();
         keyring.apply(order, dry_run)?;

@@ -1,6 +1,6 @@
 //! The envelope around every packet and TCP body: version, kind, cluster, and AES-GCM if there are keys.
 
-use super::keyring::{BadKey, Key, Keyring, NONCE, TAG};
+use super::keyring::{Key, KeyLengthError, Keyring, NONCE, TAG};
 use aes_gcm::aead::Payload;
 
 /// The number of this wire format.
@@ -49,8 +49,8 @@ pub(super) struct Seal {
 
 impl Seal {
     /// # Errors
-    /// [`BadKey`] with the length of the key.
-    pub(super) fn new(keys: &[Key], datacenter: &str, label: &str, seed: [u8; NONCE]) -> Result<Self, BadKey> {
+    /// [`KeyLengthError`] with the length of the key.
+    pub(super) fn new(keys: &[Key], datacenter: &str, label: &str, seed: [u8; NONCE]) -> Result<Self, KeyLengthError> {
         let mut text = datacenter.as_bytes().to_vec();
         text.push(0);
         text.extend_from_slice(label.as_bytes());
@@ -180,6 +180,6 @@ mod tests {
         }
         let bytes = seal(Some(16), "dc1").wrap(Kind::Packet, b"ave");
         assert_eq!(seal(Some(32), "dc1").open(Kind::Packet, &bytes), Err(OpenError::Key));
-        assert_eq!(Seal::new(&[vec![0; 17].into()], "dc1", "", [0; 12]).err(), Some(BadKey(17)));
+        assert_eq!(Seal::new(&[vec![0; 17].into()], "dc1", "", [0; 12]).err(), Some(KeyLengthError(17)));
     }
 }

@@ -33,7 +33,7 @@ pub const VERSION: u64 = 1;
 /// An event before it is fired: a name, up to some 400 bytes, and regular expressions that select the nodes it is meant
 /// for (an empty one matches all).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Announcement {
+pub struct EventRequest {
     pub name: String,
     pub payload: Vec<u8>,
     /// Matches the node's name.
@@ -51,12 +51,12 @@ pub struct UserEvent {
     /// Time by the Lamport clock of events. Later events may have equal times.
     pub time: u64,
     pub version: u64,
-    pub announcement: Announcement,
+    pub announcement: EventRequest,
 }
 
 /// Why an event was not fired.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotFired {
+pub enum FireError {
     #[error("User event missing name")]
     NoName,
     #[error("Cannot provide tag filter without service filter")]
@@ -74,21 +74,21 @@ pub enum NotFired {
 }
 
 /// Compiles a filter; `None` when it is empty and matches everything.
-pub fn filter(name: &'static str, pattern: &str) -> Result<Option<Regex>, NotFired> {
+pub fn filter(name: &'static str, pattern: &str) -> Result<Option<Regex>, FireError> {
     if pattern.is_empty() {
         return Ok(None);
     }
     let compiled = RegexBuilder::new(pattern).size_limit(PATTERN_MAX).build();
-    compiled.map(Some).map_err(|cause| NotFired::Filter { filter: name, cause: cause.to_string() })
+    compiled.map(Some).map_err(|cause| FireError::Filter { filter: name, cause: cause.to_string() })
 }
 
-impl Announcement {
-    fn check(&self) -> Result<(), NotFired> {
+impl EventRequest {
+    fn check(&self) -> Result<(), FireError> {
         if self.name.is_empty() {
-            return Err(NotFired::NoName);
+            return Err(FireError::NoName);
         }
         if !self.tag_filter.is_empty() && self.service_filter.is_empty() {
-            return Err(NotFired::TagWithoutService);
+            return Err(FireError::TagWithoutService);
         }
         filter("node", &self.node_filter)?;
         filter("service", &self.service_filter)?;
@@ -175,19 +175,19 @@ impl Gossip {
     /// Fires an event. It reaches this agent too, as [`Output::Heard`].
     ///
     /// # Errors
-    /// [`NotFired`]; no agent receives the event.
-    pub fn fire(&mut self, now: Instant, announcement: Announcement) -> Result<Arc<UserEvent>, NotFired> {
+    /// [`FireError`]; no agent receives the event.
+    pub fn fire(&mut self, now: Instant, announcement: EventRequest) -> Result<Arc<UserEvent>, FireError> {
         if !self.is_present() {
-            return Err(NotFired::Leaving);
+            return Err(FireError::Leaving);
         }
         announcement.check()?;
         let event = UserEvent { id: self.rng.uuid(), time: self.events.clock, version: VERSION, announcement };
         let size = wire::write(&Item::Event(event.clone())).len();
         if size > EVENT_MAX {
-            return Err(NotFired::TooLarge { size });
+            return Err(FireError::TooLarge { size });
         }
         if !self.events.may_fire(now) {
-            return Err(NotFired::TooMany);
+            return Err(FireError::TooMany);
         }
         self.handle_event(event.clone());
         self.flush(now);

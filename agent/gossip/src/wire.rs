@@ -3,7 +3,7 @@
 //! They are encoded with postcard, so the order of fields and variants must not change.
 
 use super::identity::{Identity, WireState};
-use super::keyring::{Key, KeyOrder, KeyRefused};
+use super::keyring::{Key, KeyringError, KeyringOperation};
 use super::lineage::{CLUSTER_TAG, Lineage};
 use super::user_event::UserEvent;
 use lictor_catalog::Coordinate;
@@ -174,7 +174,7 @@ pub enum Request {
     /// A push/pull with any agent of this name, at the address where a member of that name was.
     PushPullByName { name: NodeName, state: PushPull },
     /// A keyring operation. With `dry_run`, the receiver only checks that it could apply it.
-    Keys { target: Uuid, by: Uuid, order: KeyOrder, dry_run: bool },
+    Keys { target: Uuid, by: Uuid, order: KeyringOperation, dry_run: bool },
     /// Requests the members, for the linked agent of another cluster that has this address.
     Link(SocketAddr),
 }
@@ -189,7 +189,7 @@ pub enum Response {
     /// The holders of the joiner's id or name are being checked; retry shortly.
     Wait,
     Refused(JoinRefused),
-    Keys(Result<Vec<Key>, KeyRefused>),
+    Keys(Result<Vec<Key>, KeyringError>),
 }
 
 /// A request or a response, with a random number that pairs them, so that an old response cannot be replayed.

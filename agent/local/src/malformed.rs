@@ -3,7 +3,7 @@
 use super::record::{Record, State};
 use super::{Change, Effect, Local, LocalOptions, ServiceSpec, Write};
 use crate::checks::{CheckSpec, Placement};
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_base::time::Instant;
 use lictor_catalog::{Node, Status};
 use serde_json::json;
@@ -18,7 +18,7 @@ pub fn record(bytes: &[u8]) -> Verdict {
     let sealed = if bytes.starts_with(b"{") { sealed(bytes) } else { bytes.to_vec() };
     let verdict = Record::decode(&sealed);
     if let Ok(record) = &verdict {
-        survives(record, Record::encode, Record::decode);
+        assert_round_trip(record, Record::encode, Record::decode);
     }
     let mut effects = Vec::new();
     let mut local = empty();

@@ -112,7 +112,7 @@ pub(super) struct State {
 
 /// A record that cannot be used. It is left in place until another one with the same name is written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadRecord {
+pub enum RecordDecodeError {
     #[error("it is not a record of this agent, or its first line is damaged")]
     Header,
     #[error(
@@ -131,20 +131,20 @@ impl Record {
         format!("{MAGIC} {FORMAT} {:08x}\n{body}\n", crc32c::crc32c(body.as_bytes())).into_bytes()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, BadRecord> {
-        let text = str::from_utf8(bytes).map_err(|_not_text: std::str::Utf8Error| BadRecord::Header)?;
-        let (header, body) = text.split_once('\n').ok_or(BadRecord::Header)?;
-        let body = body.strip_suffix('\n').ok_or(BadRecord::Checksum)?;
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let text = str::from_utf8(bytes).map_err(|_not_text: std::str::Utf8Error| RecordDecodeError::Header)?;
+        let (header, body) = text.split_once('\n').ok_or(RecordDecodeError::Header)?;
+        let body = body.strip_suffix('\n').ok_or(RecordDecodeError::Checksum)?;
         let fields: Vec<&str> = header.split(' ').collect();
-        let [MAGIC, format, sum] = fields[..] else { return Err(BadRecord::Header) };
-        let format = format.parse().map_err(|_not_number: std::num::ParseIntError| BadRecord::Header)?;
+        let [MAGIC, format, sum] = fields[..] else { return Err(RecordDecodeError::Header) };
+        let format = format.parse().map_err(|_not_number: std::num::ParseIntError| RecordDecodeError::Header)?;
         if format != FORMAT {
-            return Err(BadRecord::Format(format));
+            return Err(RecordDecodeError::Format(format));
         }
         if u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(body.as_bytes())) {
-            return Err(BadRecord::Checksum);
+            return Err(RecordDecodeError::Checksum);
         }
-        serde_json::from_str(body).map_err(|error| BadRecord::Body(error.to_string()))
+        serde_json::from_str(body).map_err(|error| RecordDecodeError::Body(error.to_string()))
     }
 }
 
@@ -215,7 +215,7 @@ mod tests {
             assert!(Record::decode(&good[..at]).is_err(), "cut at {at}");
         }
         let newer = String::from_utf8(good).unwrap().replacen("record 1", "record 2", 1);
-        assert_eq!(Record::decode(newer.as_bytes()), Err(BadRecord::Format(2)));
+        assert_eq!(Record::decode(newer.as_bytes()), Err(RecordDecodeError::Format(2)));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::ports::Ports;
 use super::publisher::Publisher;
 use super::record::{Record, RecordKey, RecordKind, State};
 use super::validate::ChangePlan;
-use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
+use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{REFUSALS, is_refusal};
 use lictor_catalog::model::{CheckId, ServiceId, folded};
@@ -266,7 +266,7 @@ impl Local {
 
     /// A probe has ended.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome, effects: &mut Vec<Effect>) {
-        if let Some(Judged { key, status, output }) = self.runs.outcome(now, run, outcome) {
+        if let Some(CheckResult { key, status, output }) = self.runs.outcome(now, run, outcome) {
             let output = if self.options.discard_output { String::new() } else { output };
             let last = self.checks.get(&key).map(|check| check.row.status);
             match (status, last) {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::checks::{Captured, CheckSpec, Outcome, Run};
+use crate::checks::{CapturedOutput, CheckSpec, Outcome, Run};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, Secret, ServiceId};
 use lictor_catalog::{Node, Status};
@@ -353,7 +353,7 @@ fn thresholds_hold_back_a_script() {
     let mut run = bench.obey()[0];
     let mut seen = Vec::new();
     for code in [0, 2, 2] {
-        let outcome = Outcome::Exited { code: Some(code), output: Captured::default() };
+        let outcome = Outcome::Exited { code: Some(code), output: CapturedOutput::default() };
         bench.local.outcome(bench.now, run, &outcome, &mut bench.effects);
         run = bench.obey().pop().or_else(|| bench.after(SECOND).pop()).unwrap();
         seen.push(bench.check("s").0);

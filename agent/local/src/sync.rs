@@ -106,7 +106,7 @@ enum Unit {
 
 /// The result of reading this node's rows.
 #[derive(Debug)]
-pub enum Fetched {
+pub enum FetchResult {
     /// They have not changed since the last read.
     Unchanged,
     Rows(Box<Store>),

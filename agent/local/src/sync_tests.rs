@@ -72,9 +72,9 @@ impl Bench {
                             Err(SyncError::Failed("no leader".into()))
                         } else if known.is_some() && part.fingerprint() == known {
                             self.spared += 1;
-                            Ok(Fetched::Unchanged)
+                            Ok(FetchResult::Unchanged)
                         } else {
-                            Ok(Fetched::Rows(Box::new(part)))
+                            Ok(FetchResult::Rows(Box::new(part)))
                         };
                         self.sync.fetched(self.now, ticket, rows, &mut self.local, &mut self.rng, &mut self.out);
                     }
@@ -373,7 +373,7 @@ fn a_resync_distrusts_requests_that_were_in_flight() {
     bench.sync.resync(bench.now);
     bench.sync.timer(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
     let Some(SyncEffect::Fetch { ticket, .. }) = bench.out.pop() else { panic!("a fetch") };
-    let old = Fetched::Rows(Box::new(std::mem::replace(&mut bench.store, backup)));
+    let old = FetchResult::Rows(Box::new(std::mem::replace(&mut bench.store, backup)));
     bench.sync.resync(bench.now);
     bench.sync.fetched(bench.now, ticket, Ok(old), &mut bench.local, &mut bench.rng, &mut bench.out);
     bench.after(Duration::ZERO);

@@ -3,7 +3,7 @@
 
 use lictor_catalog::Service;
 use lictor_catalog::model::ServiceId;
-use lictor_gossip::{Announcement, EVENT_VERSION, NotFired, UserEvent, event_filter};
+use lictor_gossip::{EVENT_VERSION, EventRequest, FireError, UserEvent, event_filter};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ const EVENTS_MAX: usize = 256;
 
 /// See the module documentation.
 #[derive(Debug)]
-pub struct Heard {
+pub struct ReceivedEvents {
     recent: Arc<[Arc<UserEvent>]>,
 }
 
-impl Default for Heard {
+impl Default for ReceivedEvents {
     fn default() -> Self {
         Self { recent: Arc::from([]) }
     }
 }
 
-impl Heard {
+impl ReceivedEvents {
     /// What readers see.
     pub fn recent(&self) -> Arc<[Arc<UserEvent>]> {
         Arc::clone(&self.recent)
@@ -55,11 +55,11 @@ impl Heard {
 }
 
 fn matches_filters(
-    announcement: &Announcement,
+    announcement: &EventRequest,
     node: &str,
     services: &BTreeMap<ServiceId, Arc<Service>>,
-) -> Result<bool, NotFired> {
-    let Announcement { name: _, payload: _, node_filter, service_filter, tag_filter } = announcement;
+) -> Result<bool, FireError> {
+    let EventRequest { name: _, payload: _, node_filter, service_filter, tag_filter } = announcement;
     if event_filter("node", node_filter)?.is_some_and(|wanted| !wanted.is_match(node)) {
         return Ok(false);
     }
@@ -77,7 +77,7 @@ mod tests {
     fn event(number: u128, filters: [&str; 3]) -> Arc<UserEvent> {
         let [node_filter, service_filter, tag_filter] = filters.map(str::to_owned);
         let announcement =
-            Announcement { name: "deploy".to_owned(), payload: Vec::new(), node_filter, service_filter, tag_filter };
+            EventRequest { name: "deploy".to_owned(), payload: Vec::new(), node_filter, service_filter, tag_filter };
         Arc::new(UserEvent { id: Uuid::from_u128(number), time: 1, version: EVENT_VERSION, announcement })
     }
 
@@ -88,7 +88,7 @@ mod tests {
             (ServiceId::from(id), Arc::new(Service { id: id.into(), name: name.into(), tags, ..Service::default() }))
         };
         let services = [service("web-1", "web", &["v1", "blue"]), service("db", "db", &["v2"])].into();
-        let is_heard = |filters| Heard::default().hear(event(1, filters), "node-7", &services);
+        let is_heard = |filters| ReceivedEvents::default().hear(event(1, filters), "node-7", &services);
         for meant in [
             ["", "", ""],
             ["node-[0-9]$", "", ""],
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn the_oldest_give_way_and_later_versions_are_left_out() {
-        let mut user_events = Heard::default();
+        let mut user_events = ReceivedEvents::default();
         let services = BTreeMap::new();
         for number in 0..300 {
             assert!(user_events.hear(event(number, [""; 3]), "n", &services));

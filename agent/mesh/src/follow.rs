@@ -1,6 +1,6 @@
 //! Runs the watches of one proxy.
 
-use crate::assembly::{Assembly, Incomplete, Source};
+use crate::assembly::{Assembly, SnapshotError, Source};
 use crate::data::Data;
 use crate::resource::Resource;
 use crate::snapshot::Snapshot;
@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 pub fn follow<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,
-) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+) -> impl Stream<Item = Result<Snapshot, SnapshotError>> {
     snapshots(source, open, false)
 }
 
@@ -25,7 +25,7 @@ pub fn follow<W: Stream<Item = Data>>(
 pub fn follow_for_envoy<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,
-) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+) -> impl Stream<Item = Result<Snapshot, SnapshotError>> {
     snapshots(source, open, true)
 }
 
@@ -33,7 +33,7 @@ fn snapshots<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,
     is_envoy: bool,
-) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+) -> impl Stream<Item = Result<Snapshot, SnapshotError>> {
     let mut watcher = SnapshotWatcher {
         source,
         is_envoy,
@@ -55,13 +55,13 @@ struct SnapshotWatcher<F, W> {
     data: HashMap<Resource, Data>,
     /// The last snapshot and the last error that were reported.
     snapshot: Option<Snapshot>,
-    incomplete: Option<Incomplete>,
+    incomplete: Option<SnapshotError>,
     /// Whether data has changed since the last assembly.
     is_stale: bool,
 }
 
 impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Snapshot, Incomplete>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Snapshot, SnapshotError>> {
         loop {
             for (resource, watch) in &mut self.watches {
                 while let Poll::Ready(Some(data)) = watch.as_mut().poll_next(context) {
@@ -78,7 +78,7 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
         }
     }
 
-    fn assemble(&mut self) -> Option<Result<Snapshot, Incomplete>> {
+    fn assemble(&mut self) -> Option<Result<Snapshot, SnapshotError>> {
         let mut assembly = Assembly::new(&self.data);
         let result = assembly.snapshot(&self.source, self.is_envoy, self.snapshot.as_ref());
         let Assembly { needs, is_waiting, .. } = assembly;

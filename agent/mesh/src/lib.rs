@@ -23,7 +23,7 @@ mod tests;
 mod watch;
 
 pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response, knows_leader};
-pub use assembly::{EXT_AUTHZ, Incomplete, Source};
+pub use assembly::{EXT_AUTHZ, SnapshotError, Source};
 pub use buckets::Buckets;
 pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
 pub use follow::{follow, follow_for_envoy};

@@ -152,7 +152,7 @@ impl Api {
         self.set("discovery-chain/api", json!({"Chain": {"Targets": {"t": target}}}));
     }
 
-    fn follow(&self) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+    fn follow(&self) -> impl Stream<Item = Result<Snapshot, SnapshotError>> {
         follow(Source::Id("p".to_owned()), move |resource| {
             let resource = resource.clone();
             let mut last = None;
@@ -179,7 +179,7 @@ impl Api {
 }
 
 /// Whether `db` may connect, and the ports of the first upstream.
-fn summary(snapshot: Result<Snapshot, Incomplete>) -> (bool, Vec<u16>) {
+fn summary(snapshot: Result<Snapshot, SnapshotError>) -> (bool, Vec<u16>) {
     let Role::Sidecar(Sidecar { inbound, upstreams, .. }) = snapshot.unwrap().role else { panic!("no sidecar") };
     let ports = upstreams[0].2.instances.values().flat_map(|instances| instances.iter().map(|one| one.port));
     (inbound.intentions.allows_connection("db"), ports.collect())
@@ -246,7 +246,7 @@ fn a_refused_upstream_is_left_empty_and_a_refused_certificate_is_reported() {
     api.0.borrow_mut().insert("/v1/discovery-chain/api".to_owned(), (403, Value::Null));
     assert_eq!(ready(&mut pin!(api.follow().map(summary))), [(true, vec![])]);
     api.0.borrow_mut().insert("/v1/agent/connect/ca/leaf/web".to_owned(), (403, Value::Null));
-    let refused = Incomplete::Refused { resource: Resource::Leaf("web".to_owned()), reason: "denied".into() };
+    let refused = SnapshotError::Refused { resource: Resource::Leaf("web".to_owned()), reason: "denied".into() };
     assert_eq!(ready(&mut pin!(api.follow())), [Err(refused)]);
 }
 

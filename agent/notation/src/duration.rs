@@ -6,14 +6,14 @@ use std::time::Duration;
 /// A text that is not a duration in Go's notation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("time: invalid duration {0:?}")]
-pub struct BadDuration(pub String);
+pub struct ParseDurationError(pub String);
 
 /// Parses Go's notation: `10s`, `1h30m`, `1.5s`, `250ms`, `0`. Negative durations are refused.
 ///
 /// # Errors
-/// [`BadDuration`] with the text as given.
-pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
-    let bad = || BadDuration(text.to_owned());
+/// [`ParseDurationError`] with the text as given.
+pub fn parse_duration(text: &str) -> Result<Duration, ParseDurationError> {
+    let bad = || ParseDurationError(text.to_owned());
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
         return Ok(Duration::ZERO);
@@ -115,7 +115,7 @@ mod tests {
             assert_eq!((span.as_nanos(), format_duration(span).as_str()), (nanos, shown), "{text}");
         }
         for bad in ["", "nope", "10", "-5s", "5x", "s", ".", ".s", "1.2.3s", "2562047h47m16.854775808s"] {
-            assert_eq!(parse_duration(bad), Err(BadDuration(bad.to_owned())));
+            assert_eq!(parse_duration(bad), Err(ParseDurationError(bad.to_owned())));
         }
     }
 }

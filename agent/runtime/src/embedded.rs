@@ -5,9 +5,9 @@ use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
 use crate::os::clock;
 use crate::reload::ConfigSource;
 use crate::telemetry::log::LogHandle;
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
 use lictor_config::Resolved;
-use lictor_core::effect::{Answer, Ending};
+use lictor_core::effect::{Answer, ExitReason};
 use std::io;
 use std::process::ExitCode;
 use std::thread::JoinHandle;
@@ -47,8 +47,8 @@ impl EmbeddedAgent {
             });
             let reason = match result {
                 Err(error) => error.to_string(),
-                Ok(Some(Ending::Fatal(problem))) => problem,
-                Ok(Some(Ending::Left) | None) => "it has left the cluster".to_owned(),
+                Ok(Some(ExitReason::Fatal(problem))) => problem,
+                Ok(Some(ExitReason::Left) | None) => "it has left the cluster".to_owned(),
             };
             states.send_replace(State::Stopped(reason));
         })?;
@@ -83,7 +83,7 @@ async fn run(
     start: impl Future<Output = Result<ManagedAgent, StartError>>,
     states: &watch::Sender<State>,
     mut stop_requested: oneshot::Receiver<()>,
-) -> Result<Option<Ending>, StartError> {
+) -> Result<Option<ExitReason>, StartError> {
     let mut agent = tokio::select! {
         started = start => started?,
         _ = &mut stop_requested => return Ok(None),
@@ -91,12 +91,12 @@ async fn run(
     states.send_replace(State::Running);
     let ending = match agent.serve(stop_requested).await {
         Wakeup::Interrupted(_) => {
-            let answer = agent.running.handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT).await;
-            (answer == Answer::Done).then_some(Ending::Left)
+            let answer = agent.running.handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT).await;
+            (answer == Answer::Done).then_some(ExitReason::Left)
         }
         Wakeup::Ended(ending) => ending,
     };
-    if ending == Some(Ending::Left) {
+    if ending == Some(ExitReason::Left) {
         agent.forget_peers();
     }
     tokio::time::sleep(FLUSH_DELAY).await;

@@ -9,10 +9,10 @@ use crate::reload::ConfigSource;
 use crate::serve::http::metrics;
 use crate::telemetry::log::{self, LogHandle};
 use crate::{banner, console};
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
 use lictor_config::{LogLevel, Resolved};
 use lictor_core::agent;
-use lictor_core::effect::{Answer, Ending};
+use lictor_core::effect::{Answer, ExitReason};
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -115,8 +115,8 @@ async fn stop_without_leaving(agent: ManagedAgent, mut stops: Signals) -> ExitCo
 async fn leave(mut agent: ManagedAgent, mut stops: Signals) -> ExitCode {
     let handle = Arc::clone(&agent.running.handle);
     let ending = tokio::select! {
-        answer = handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
-            Answer::Done => Some(Ending::Left),
+        answer = handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
+            Answer::Done => Some(ExitReason::Left),
             answer => {
                 tracing::error!("stopping without leaving ({answer:?}): other members will see this node as failed");
                 return agent.stop(ExitCode::FAILURE).await;
@@ -129,16 +129,16 @@ async fn leave(mut agent: ManagedAgent, mut stops: Signals) -> ExitCode {
 }
 
 /// Stops an agent that has left the cluster or has failed.
-async fn finish(agent: ManagedAgent, ending: Option<Ending>, mut stops: Signals) -> ExitCode {
+async fn finish(agent: ManagedAgent, ending: Option<ExitReason>, mut stops: Signals) -> ExitCode {
     let code = match ending {
-        Some(Ending::Left) => {
+        Some(ExitReason::Left) => {
             agent.forget_peers();
             if agent.config.server {
                 drain(&agent, &mut stops).await;
             }
             ExitCode::SUCCESS
         }
-        Some(Ending::Fatal(problem)) => {
+        Some(ExitReason::Fatal(problem)) => {
             tracing::error!("{problem}");
             console::write(LogLevel::Error, &format!("==> lictor stops: {problem}"));
             ExitCode::FAILURE

@@ -8,7 +8,7 @@ use crate::reload::{self, ConfigSource};
 use crate::serve::http::local::LocalApi;
 use crate::telemetry::log::LogHandle;
 use lictor_config::Resolved;
-use lictor_core::effect::Ending;
+use lictor_core::effect::ExitReason;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(crate) struct ManagedAgent {
 /// Why [`ManagedAgent::serve`] has returned.
 pub(crate) enum Wakeup<T> {
     Interrupted(T),
-    Ended(Option<Ending>),
+    Ended(Option<ExitReason>),
 }
 
 impl ManagedAgent {

@@ -24,7 +24,7 @@ pub enum Error {
     #[error("the upstream {upstream:?} cannot be looked up: {source}")]
     Discovery { upstream: String, source: AgentError },
     #[error("the proxy cannot be configured: {0}")]
-    Mesh(#[from] lictor_mesh::Incomplete),
+    Mesh(#[from] lictor_mesh::SnapshotError),
     #[error("{0:?} is a gateway, which this proxy cannot be; run it with lictor connect envoy")]
     Gateway(String),
     #[error("the embedded agent has stopped: {0}")]

@@ -7,7 +7,7 @@ use super::world::{SECOND, World};
 use futures_util::FutureExt as _;
 use futures_util::future::join;
 use lictor_api::ca::intermediate::IntermediateKey;
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
 use lictor_api::dispatch::leaves;
 use lictor_api::forward::hand_over;
 use lictor_api::host::Host as _;
@@ -33,7 +33,7 @@ impl World {
 
     /// Makes an agent leave as SIGTERM does, which needs no token.
     pub(super) fn terminate(&mut self, node: usize) {
-        self.spawn_own(node, async |host| host.act(Act::Leave, host.now() + LEAVE_TIMEOUT).await);
+        self.spawn_own(node, async |host| host.act(AgentAction::Leave, host.now() + LEAVE_TIMEOUT).await);
     }
 
     /// Stops a server as SIGTERM does.

@@ -1,6 +1,6 @@
 //! A move over the bridge. A second simulated cluster stands in for Consul, behind a link that delays and loses requests.
 
-use crate::{Kind, MS, SECOND, Setup, World};
+use crate::{MS, OpKind, SECOND, Setup, World};
 use futures_util::future::{BoxFuture, poll_fn};
 use lictor_api::call::Method::{self, Get, Put};
 use lictor_api::call::{Call, Reply};
@@ -107,7 +107,7 @@ impl Move {
                 "/v1/agent/self" => {
                     replies.push((Reply::json(r#"{"Config": {"Server": true, "Datacenter": "dc1"}}"#), slot))
                 }
-                _ => self.served.push((self.consul.operate(leader, Kind::Other, call), address, slot)),
+                _ => self.served.push((self.consul.operate(leader, OpKind::Other, call), address, slot)),
             }
         }
         self.consul.run(10 * MS);

@@ -1,6 +1,6 @@
 //! Clients of the HTTP API. Each talks to one agent, and all operations are recorded with their results.
 
-use super::history::{Ended, Kind, Mode, Op};
+use super::history::{Op, OpKind, OpResult, ReadMode};
 use super::production::Token;
 use super::world::World;
 use base64::Engine as _;
@@ -17,47 +17,47 @@ pub fn call(method: Method, target: &str, body: &str) -> Call {
 impl World {
     /// Sends a call to a node. The returned number identifies the operation in the history.
     pub fn call(&mut self, node: usize, method: Method, target: &str, body: &str) -> usize {
-        self.operate(node, Kind::Other, call(method, target, body))
+        self.operate(node, OpKind::Other, call(method, target, body))
     }
 
     /// Sends a PUT as a service does: with its own token, where there are ACLs.
     pub(super) fn put_as(&mut self, service: &str, node: usize, target: &str, body: &str) -> usize {
         let token = if self.production { Token::of_service(service).secret() } else { String::new() };
-        self.operate(node, Kind::Other, Call { token, ..call(Method::Put, target, body) })
+        self.operate(node, OpKind::Other, Call { token, ..call(Method::Put, target, body) })
     }
 
     pub fn put(&mut self, node: usize, key: &str, value: &str) -> usize {
-        let kind = Kind::Put { key: key.to_owned(), value: value.to_owned() };
+        let kind = OpKind::Put { key: key.to_owned(), value: value.to_owned() };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}"), value))
     }
 
     pub fn cas(&mut self, node: usize, key: &str, value: &str, index: u64) -> usize {
-        let kind = Kind::Cas { key: key.to_owned(), value: value.to_owned(), index };
+        let kind = OpKind::Cas { key: key.to_owned(), value: value.to_owned(), index };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?cas={index}"), value))
     }
 
     pub fn delete(&mut self, node: usize, key: &str) -> usize {
-        let kind = Kind::Delete { key: key.to_owned() };
+        let kind = OpKind::Delete { key: key.to_owned() };
         self.operate(node, kind, call(Method::Delete, &format!("/v1/kv/{key}"), ""))
     }
 
-    pub fn get(&mut self, node: usize, key: &str, mode: Mode) -> usize {
+    pub fn get(&mut self, node: usize, key: &str, mode: ReadMode) -> usize {
         let word = match mode {
-            Mode::Default => "",
-            Mode::Consistent => "?consistent",
-            Mode::Stale => "?stale",
+            ReadMode::Default => "",
+            ReadMode::Consistent => "?consistent",
+            ReadMode::Stale => "?stale",
         };
-        let kind = Kind::Get { key: key.to_owned(), mode };
+        let kind = OpKind::Get { key: key.to_owned(), mode };
         self.operate(node, kind, call(Method::Get, &format!("/v1/kv/{key}{word}"), ""))
     }
 
     /// A blocking read.
     pub fn wait(&mut self, node: usize, key: &str, index: u64, wait_ms: u64) -> usize {
-        let kind = Kind::Wait { key: key.to_owned(), index, wait_ms };
+        let kind = OpKind::Wait { key: key.to_owned(), index, wait_ms };
         self.operate(node, kind, call(Method::Get, &format!("/v1/kv/{key}?index={index}&wait={wait_ms}ms"), ""))
     }
 
-    pub(super) fn operate(&mut self, node: usize, kind: Kind, mut call: Call) -> usize {
+    pub(super) fn operate(&mut self, node: usize, kind: OpKind, mut call: Call) -> usize {
         if self.production && call.token.is_empty() {
             call.token = Token::Management.secret();
         }
@@ -67,7 +67,7 @@ impl World {
         if self.nodes[node].process.is_some() {
             self.serve(node, number, call);
         } else {
-            self.history[number].ended = Some((self.now, Ended::Failed("connection refused".to_owned())));
+            self.history[number].ended = Some((self.now, OpResult::Failed("connection refused".to_owned())));
         }
         number
     }
@@ -90,7 +90,7 @@ impl World {
     /// The agent died before it answered.
     pub(super) fn record_lost_response(&mut self, number: usize) {
         let op = &mut self.history[number];
-        op.ended.get_or_insert((self.now, Ended::Unknown));
+        op.ended.get_or_insert((self.now, OpResult::Unknown));
     }
 
     /// Sends a call and runs until it is answered, at most `timeout` ns.
@@ -102,34 +102,34 @@ impl World {
 }
 
 /// The result that a reply means for the client.
-fn interpret(kind: &Kind, reply: &Reply) -> Ended {
+fn interpret(kind: &OpKind, reply: &Reply) -> OpResult {
     let text = || String::from_utf8_lossy(&reply.body).into_owned();
     match kind {
-        Kind::Other => Ended::Replied,
-        Kind::Open | Kind::Sequencer { .. } => match returned_id(reply) {
-            Some(text) => Ended::Given(text),
-            None if text().contains("outcome unknown") => Ended::Unknown,
-            None => Ended::Failed(text()),
+        OpKind::Other => OpResult::Replied,
+        OpKind::Open | OpKind::Sequencer { .. } => match returned_id(reply) {
+            Some(text) => OpResult::Given(text),
+            None if text().contains("outcome unknown") => OpResult::Unknown,
+            None => OpResult::Failed(text()),
         },
-        Kind::Put { .. }
-        | Kind::Cas { .. }
-        | Kind::Delete { .. }
-        | Kind::Renew { .. }
-        | Kind::Close { .. }
-        | Kind::Lock { .. }
-        | Kind::Unlock { .. }
-        | Kind::Fenced { .. } => match (reply.status, &*reply.body) {
-            (200, b"true") => Ended::Acked(true),
-            (200, b"false") => Ended::Acked(false),
-            (200, _) if matches!(kind, Kind::Renew { .. }) => Ended::Acked(true),
-            (404, _) if matches!(kind, Kind::Renew { .. }) => Ended::Acked(false),
-            (409, _) => Ended::Acked(false),
-            _ if text().contains("outcome unknown") => Ended::Unknown,
-            _ => Ended::Failed(text()),
+        OpKind::Put { .. }
+        | OpKind::Cas { .. }
+        | OpKind::Delete { .. }
+        | OpKind::Renew { .. }
+        | OpKind::Close { .. }
+        | OpKind::Lock { .. }
+        | OpKind::Unlock { .. }
+        | OpKind::Fenced { .. } => match (reply.status, &*reply.body) {
+            (200, b"true") => OpResult::Acked(true),
+            (200, b"false") => OpResult::Acked(false),
+            (200, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(true),
+            (404, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(false),
+            (409, _) => OpResult::Acked(false),
+            _ if text().contains("outcome unknown") => OpResult::Unknown,
+            _ => OpResult::Failed(text()),
         },
-        Kind::Get { .. } | Kind::Wait { .. } => match reply.status {
-            200 | 404 => found(reply).unwrap_or_else(|| Ended::Failed(text())),
-            _ => Ended::Failed(text()),
+        OpKind::Get { .. } | OpKind::Wait { .. } => match reply.status {
+            200 | 404 => found(reply).unwrap_or_else(|| OpResult::Failed(text())),
+            _ => OpResult::Failed(text()),
         },
     }
 }
@@ -140,14 +140,14 @@ fn returned_id(reply: &Reply) -> Option<String> {
     Some(body.get("ID").or_else(|| body.get("Sequencer"))?.as_str()?.to_owned())
 }
 
-fn found(reply: &Reply) -> Option<Ended> {
+fn found(reply: &Reply) -> Option<OpResult> {
     let index = reply.index()?;
     if reply.status == 404 {
-        return Some(Ended::Found { value: None, modified: 0, index });
+        return Some(OpResult::Found { value: None, modified: 0, index });
     }
     let rows: Value = serde_json::from_slice(&reply.body).ok()?;
     let row = rows.get(0)?;
     let value = base64::engine::general_purpose::STANDARD.decode(row.get("Value")?.as_str()?).ok()?;
     let modified = row.get("ModifyIndex")?.as_u64()?;
-    Some(Ended::Found { value: Some(String::from_utf8(value).ok()?), modified, index })
+    Some(OpResult::Found { value: Some(String::from_utf8(value).ok()?), modified, index })
 }

@@ -72,7 +72,7 @@ pub struct ByteDisk(Arc<Mutex<Image>>);
 
 /// One file of a disk, in use by one process.
 #[derive(Debug)]
-pub struct Mounted {
+pub struct MountedFile {
     disk: ByteDisk,
     life: u64,
     /// `None`: the database.
@@ -84,8 +84,8 @@ impl ByteDisk {
         lock(&self.0)
     }
 
-    pub fn mount(&self) -> Mounted {
-        Mounted { disk: self.clone(), life: self.image().life, segment: None }
+    pub fn mount(&self) -> MountedFile {
+        MountedFile { disk: self.clone(), life: self.image().life, segment: None }
     }
 
     pub(crate) fn segment_options(&self, migrate: bool) -> SegmentOptions {
@@ -202,7 +202,7 @@ pub fn has_segments(disk: &ByteDisk) -> bool {
     !disk.image().segments.is_empty()
 }
 
-impl Mounted {
+impl MountedFile {
     fn image(&self) -> io::Result<MutexGuard<'_, Image>> {
         let mut image = self.disk.image();
         if image.life != self.life || image.calls_left == Some(0) {
@@ -217,7 +217,7 @@ fn to_usize(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(io::Error::other)
 }
 
-impl StorageBackend for Mounted {
+impl StorageBackend for MountedFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.disk.image().file(self.segment)?.bytes().len() as u64)
     }
@@ -273,7 +273,7 @@ impl StorageBackend for Mounted {
 }
 
 /// The segments of a disk, in use by one process.
-struct MountedDirectory(Mounted);
+struct MountedDirectory(MountedFile);
 
 impl Directory for MountedDirectory {
     fn list(&self) -> io::Result<Vec<u64>> {
@@ -282,7 +282,7 @@ impl Directory for MountedDirectory {
 
     fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         self.0.disk.image().file(Some(number))?;
-        Ok(Box::new(Mounted { disk: self.0.disk.clone(), life: self.0.life, segment: Some(number) }))
+        Ok(Box::new(MountedFile { disk: self.0.disk.clone(), life: self.0.life, segment: Some(number) }))
     }
 
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {

@@ -7,7 +7,7 @@ use lictor_api::cache::dns::{DnsLookup, DnsRows};
 use lictor_api::cache::lookup::Staleness;
 use lictor_api::host::Host as _;
 use lictor_catalog::{Scope, Status, Store, query};
-use lictor_dns::message::{self, Asker, Needs, Outcome, Transport};
+use lictor_dns::message::{self, Client, Needs, Outcome, Transport};
 use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -68,7 +68,7 @@ pub(super) async fn look_up_name(host: Arc<SimHost>, name: &str) -> Option<Insta
     request.add_query(Query::query(name, RecordType::SRV));
     let request = request.to_vec().expect("a valid query");
     let source = CacheSource { max_age: Staleness::of(&host.facts().config.dns_config).max_age(), host };
-    let client = Asker { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
+    let client = Client { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
     let mut response = Vec::new();
     let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);
     if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {

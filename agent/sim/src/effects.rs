@@ -3,14 +3,14 @@
 
 use super::bug::{self, Bug};
 use super::federation::WAN_DIAL;
-use super::history::Sight;
+use super::history::Observation;
 use super::host::TaskResponse;
 use super::hub::Message;
 use super::node::{Process, WAN_PORT};
 use super::task::{Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World, effect_number};
 use bytes::Bytes;
-use lictor_api::authorize::{self, By};
+use lictor_api::authorize::{self, Submitter};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
 use lictor_api::host::Host as _;
@@ -21,7 +21,7 @@ use lictor_catalog::{Command, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::WriteError;
 use lictor_consensus::{EngineId, Envelope, News, Write};
-use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
+use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
@@ -77,7 +77,7 @@ impl World {
             Effect::Digest(store) => self.deliver(node, Lane::Disk, Event::Digest(Digest::of(&store))),
             Effect::ConfirmServer(claim) => self.confirm_server(node, claim),
             Effect::Cluster(cluster) => {
-                self.observe(node, Sight::Cluster(cluster));
+                self.observe(node, Observation::Cluster(cluster));
                 if let Some(process) = self.process_mut(node) {
                     process.hello.cluster = Some(cluster);
                 }
@@ -119,8 +119,8 @@ impl World {
             Effect::Wan(effect) => self.apply_wan_effect(node, effect),
             Effect::Exit(ending) => {
                 let why = match ending {
-                    Ending::Left => "left".to_owned(),
-                    Ending::Fatal(why) => why,
+                    ExitReason::Left => "left".to_owned(),
+                    ExitReason::Fatal(why) => why,
                 };
                 self.handle_exit(node, why);
             }
@@ -409,25 +409,25 @@ impl World {
         let every = self.setup.hash_every;
         let Some(process) = self.process_mut(node) else { return };
         let old = std::mem::replace(&mut process.view, Arc::clone(&view));
-        if forward::other_leadership(&old, &view) {
+        if forward::leadership_differs(&old, &view) {
             self.leadership_changed(node);
         }
         if (view.applied, view.store.index()) < (old.applied, old.store.index())
             || view.store.index() < old.store.index()
         {
-            self.observe(node, Sight::WentBack { from: old.store.index(), to: view.store.index() });
+            self.observe(node, Observation::WentBack { from: old.store.index(), to: view.store.index() });
         }
         self.record_applied(node, &old, &view);
         if old.applied != view.applied {
             if view.applied.0.is_multiple_of(every) && view.caught_up {
                 let hash = view.store.hash();
                 self.trace.mix(&[view.applied.0, hash]);
-                self.observe(node, Sight::State { applied: view.applied, hash });
+                self.observe(node, Observation::State { applied: view.applied, hash });
             }
             self.wake_index_waiters(node);
         }
         if view.leading && self.leaders_seen.insert((node, self.nodes[node].life, view.epoch)) {
-            self.observe(node, Sight::Leads { epoch: view.epoch });
+            self.observe(node, Observation::Leads { epoch: view.epoch });
         }
     }
 
@@ -438,7 +438,7 @@ impl World {
         }
         if let Some(process) = self.process_mut(node) {
             let old = std::mem::replace(&mut process.local, Arc::clone(&local));
-            let other_servers = forward::other_servers(&old, &local, &process.facts.config.datacenter);
+            let other_servers = forward::servers_differ(&old, &local, &process.facts.config.datacenter);
             if hub::is_news_of_own(&old, &local) {
                 self.send_to_hub(node, Message::Told(local));
             }
@@ -465,7 +465,7 @@ impl World {
 
     fn fetch(&mut self, node: usize, ticket: SyncTicket, known: Option<u64>) {
         self.spawn(node, Origin::Own, async move |host| {
-            let rows = rows::own_rows(&*host, known, || host.send_event(Event::Held)).await;
+            let rows = rows::fetch_own_rows(&*host, known, || host.send_event(Event::Held)).await;
             TaskOutput::Event(Box::new(Event::Fetched { ticket, rows }))
         });
     }
@@ -473,7 +473,8 @@ impl World {
     fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
         self.spawn(node, Origin::Own, async move |host| {
             let token = host.speakers().credential(&credential);
-            let result = authorize::submit(&*host, command, By::Token(&token), || host.send_event(Event::Held)).await;
+            let result =
+                authorize::submit(&*host, command, Submitter::Token(&token), || host.send_event(Event::Held)).await;
             TaskOutput::Event(Box::new(Event::Pushed { ticket, result }))
         });
     }

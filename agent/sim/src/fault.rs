@@ -4,7 +4,7 @@
 mod leader;
 mod restore;
 
-use super::simulation::{Corruption, Storm};
+use super::simulation::{Corruption, Simulation};
 use super::world::{MS, SECOND};
 use lictor_core::server::replica::Replica;
 use std::collections::BTreeSet;
@@ -15,10 +15,10 @@ pub(super) struct Fault {
     pub(super) name: &'static str,
     pub(super) weight: u64,
     /// Injects the fault. `false` if that is impossible now; then everything is repaired instead.
-    pub(super) inject: fn(&mut Storm) -> bool,
+    pub(super) inject: fn(&mut Simulation) -> bool,
 }
 
-const fn fault(name: &'static str, weight: u64, inject: fn(&mut Storm) -> bool) -> Fault {
+const fn fault(name: &'static str, weight: u64, inject: fn(&mut Simulation) -> bool) -> Fault {
     Fault { name, weight, inject }
 }
 
@@ -60,7 +60,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     FAULTS.iter().map(|fault| fault.name)
 }
 
-impl Storm {
+impl Simulation {
     fn pick(&mut self, from: &[usize]) -> Option<usize> {
         let at = self.below(from.len());
         from.get(at).copied()
@@ -125,14 +125,14 @@ impl Storm {
     }
 }
 
-fn crash(sim: &mut Storm) -> bool {
+fn crash(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     sim.crash_and_restart(node, "node");
     true
 }
 
 /// All clients that wait for a response of one agent give up at once.
-fn timeouts(sim: &mut Storm) -> bool {
+fn timeouts(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     let waits = |(_, op): &(usize, &super::Op)| op.node == node && op.ended.is_none();
     let waiting: Vec<usize> = sim.world.history.iter().enumerate().filter(waits).map(|(op, _)| op).collect();
@@ -143,13 +143,13 @@ fn timeouts(sim: &mut Storm) -> bool {
     true
 }
 
-fn crash_leader(sim: &mut Storm) -> bool {
+fn crash_leader(sim: &mut Simulation) -> bool {
     let Some(leader) = sim.world.leader() else { return false };
     sim.crash_and_restart(leader, "leader");
     true
 }
 
-fn blackout(sim: &mut Storm) -> bool {
+fn blackout(sim: &mut Simulation) -> bool {
     sim.note("every server loses power".to_owned());
     for node in sim.machines(true) {
         sim.world.crash(node, true);
@@ -159,7 +159,7 @@ fn blackout(sim: &mut Storm) -> bool {
     true
 }
 
-fn isolate(sim: &mut Storm) -> bool {
+fn isolate(sim: &mut Simulation) -> bool {
     let Some(server) = sim.random_server() else { return false };
     let others: Vec<usize> = sim.machines(true).into_iter().filter(|other| *other != server).collect();
     sim.note(format!("server {server} is cut off from the other servers"));
@@ -167,7 +167,7 @@ fn isolate(sim: &mut Storm) -> bool {
     true
 }
 
-fn split(sim: &mut Storm) -> bool {
+fn split(sim: &mut Simulation) -> bool {
     let mut left = Vec::new();
     let mut right = Vec::new();
     for node in 0..sim.world.nodes.len() {
@@ -178,7 +178,7 @@ fn split(sim: &mut Storm) -> bool {
     true
 }
 
-fn one_way(sim: &mut Storm) -> bool {
+fn one_way(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     let is_inbound = sim.rng.below(2) == 0;
     sim.note(format!("nothing {} node {node}", if is_inbound { "reaches" } else { "leaves" }));
@@ -187,7 +187,7 @@ fn one_way(sim: &mut Storm) -> bool {
     true
 }
 
-fn pause(sim: &mut Storm) -> bool {
+fn pause(sim: &mut Simulation) -> bool {
     let node = if sim.rng.below(2) == 0 { sim.world.leader() } else { sim.random_node() };
     let Some(node) = node else { return false };
     let span = sim.random_downtime();
@@ -196,7 +196,7 @@ fn pause(sim: &mut Storm) -> bool {
     true
 }
 
-fn bad_network(sim: &mut Storm) -> bool {
+fn bad_network(sim: &mut Simulation) -> bool {
     sim.world.net.loss = sim.rng.below(30);
     sim.world.net.twice = sim.rng.below(10);
     sim.world.net.delay = (MS, MS + sim.rng.below(120 * MS));
@@ -206,7 +206,7 @@ fn bad_network(sim: &mut Storm) -> bool {
     true
 }
 
-fn full_disk(sim: &mut Storm) -> bool {
+fn full_disk(sim: &mut Simulation) -> bool {
     let servers = sim.machines(true);
     let full = servers.iter().filter(|server| sim.world.nodes[**server].disk.is_full()).count();
     if full * 2 > servers.len() {
@@ -224,7 +224,7 @@ fn full_disk(sim: &mut Storm) -> bool {
     true
 }
 
-fn multiplier(sim: &mut Storm) -> bool {
+fn multiplier(sim: &mut Simulation) -> bool {
     let Some(server) = sim.random_server() else { return false };
     let multiplier = [1, 2, leader::MULTIPLIER_MAX][sim.below(3)];
     sim.note(format!("server {server} restarts with raft_multiplier = {multiplier}"));
@@ -234,7 +234,7 @@ fn multiplier(sim: &mut Storm) -> bool {
     true
 }
 
-fn slow_disk(sim: &mut Storm) -> bool {
+fn slow_disk(sim: &mut Simulation) -> bool {
     let Some(server) = sim.random_server() else { return false };
     let by = 50 * MS + sim.rng.below(600 * MS);
     sim.note(format!("each sync of server {server} takes {} ms longer", by / MS));
@@ -242,14 +242,14 @@ fn slow_disk(sim: &mut Storm) -> bool {
     true
 }
 
-fn failed_sync(sim: &mut Storm) -> bool {
+fn failed_sync(sim: &mut Simulation) -> bool {
     let Some(server) = sim.random_server() else { return false };
     sim.note(format!("the next sync of server {server} fails"));
     sim.world.nodes[server].disk.fail_sync();
     true
 }
 
-fn move_away(sim: &mut Storm) -> bool {
+fn move_away(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     let wait = sim.random_downtime();
     sim.moves += 1;
@@ -261,7 +261,7 @@ fn move_away(sim: &mut Storm) -> bool {
     true
 }
 
-fn rename(sim: &mut Storm) -> bool {
+fn rename(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     let wait = sim.random_downtime();
     let name = format!("node-{node}-{}", sim.world.nodes[node].formerly.len());
@@ -272,7 +272,7 @@ fn rename(sim: &mut Storm) -> bool {
     true
 }
 
-fn client_leaves(sim: &mut Storm) -> bool {
+fn client_leaves(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_running(false) else { return false };
     sim.note(format!("client agent {node} leaves"));
     sim.world.nodes[node].wanted = false;
@@ -280,7 +280,7 @@ fn client_leaves(sim: &mut Storm) -> bool {
     true
 }
 
-fn client_returns(sim: &mut Storm) -> bool {
+fn client_returns(sim: &mut Simulation) -> bool {
     let gone = |(_, node): &(usize, &super::Node)| !node.server && !node.wanted && node.process.is_none();
     let gone: Vec<usize> = sim.world.nodes.iter().enumerate().filter(gone).map(|(at, _)| at).collect();
     let Some(node) = sim.pick(&gone) else { return false };
@@ -291,7 +291,7 @@ fn client_returns(sim: &mut Storm) -> bool {
 }
 
 /// A restart by SIGTERM: the agent leaves, so its node is removed from the catalog, and its supervisor starts it again.
-fn client_restarts(sim: &mut Storm) -> bool {
+fn client_restarts(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_running(false) else { return false };
     sim.note(format!("client agent {node} leaves and starts again"));
     sim.world.terminate(node);
@@ -299,7 +299,7 @@ fn client_restarts(sim: &mut Storm) -> bool {
 }
 
 /// Leaves the client agents with only a server that has missed changes.
-fn outdated_server(sim: &mut Storm) -> bool {
+fn outdated_server(sim: &mut Simulation) -> bool {
     let Some(server) = sim.random_server() else { return false };
     let others: Vec<usize> = sim.machines(true).into_iter().filter(|other| *other != server).collect();
     let clients = sim.machines(false);
@@ -316,7 +316,7 @@ fn outdated_server(sim: &mut Storm) -> bool {
     true
 }
 
-fn client_wiped(sim: &mut Storm) -> bool {
+fn client_wiped(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_running(false) else { return false };
     let wait = sim.random_downtime();
     sim.note(format!("client agent {node} is killed and comes back with an empty directory after {} ms", wait / MS));
@@ -326,7 +326,7 @@ fn client_wiped(sim: &mut Storm) -> bool {
     true
 }
 
-fn server_joins(sim: &mut Storm) -> bool {
+fn server_joins(sim: &mut Simulation) -> bool {
     if sim.machines(true).len() >= 6 || !sim.is_healthy() {
         return false;
     }
@@ -335,7 +335,7 @@ fn server_joins(sim: &mut Storm) -> bool {
     true
 }
 
-fn server_leaves(sim: &mut Storm) -> bool {
+fn server_leaves(sim: &mut Simulation) -> bool {
     if sim.machines(true).len() < 4 || !sim.is_healthy() {
         return false;
     }
@@ -346,7 +346,7 @@ fn server_leaves(sim: &mut Storm) -> bool {
     true
 }
 
-fn server_wiped(sim: &mut Storm) -> bool {
+fn server_wiped(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_running(true).filter(|_| sim.is_intact()) else { return false };
     let whole = sim.rng.below(2) == 0;
     let wait = sim.random_downtime();
@@ -362,7 +362,7 @@ fn server_wiped(sim: &mut Storm) -> bool {
     true
 }
 
-fn corrupt_disk(sim: &mut Storm) -> bool {
+fn corrupt_disk(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_running(true).filter(|_| sim.is_intact()) else { return false };
     let wait = sim.random_downtime();
     sim.world.crash(node, false);

@@ -99,7 +99,7 @@ impl World {
     /// As [`World::call`], with this token.
     #[doc(hidden)]
     pub fn call_with(&mut self, token: &str, node: usize, method: Method, target: &str) -> usize {
-        self.operate(node, super::Kind::Other, Call { token: token.to_owned(), ..super::call(method, target, "") })
+        self.operate(node, super::OpKind::Other, Call { token: token.to_owned(), ..super::call(method, target, "") })
     }
 
     /// The nodes that a client agent's DNS names for a service of another datacenter; `None` for SERVFAIL.

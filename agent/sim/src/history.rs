@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 /// The requested consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum ReadMode {
     Default,
     Consistent,
     Stale,
@@ -14,7 +14,7 @@ pub enum Mode {
 
 /// The request of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum OpKind {
     Put {
         key: String,
         value: String,
@@ -29,7 +29,7 @@ pub enum Kind {
     },
     Get {
         key: String,
-        mode: Mode,
+        mode: ReadMode,
     },
     /// A blocking read: answered when the key's index is above `index`, or after `wait_ms`.
     Wait {
@@ -71,7 +71,7 @@ pub enum Kind {
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum OpResult {
     /// A write was applied (`true`), or refused (`false`): a compare-and-set did not match, a lock was not acquired, or
     /// a sequencer was stale.
     Acked(bool),
@@ -91,10 +91,10 @@ pub enum Ended {
 #[derive(Clone, Debug)]
 pub struct Op {
     pub node: usize,
-    pub kind: Kind,
+    pub kind: OpKind,
     /// The world's time, in ns.
     pub begun: u64,
-    pub ended: Option<(u64, Ended)>,
+    pub ended: Option<(u64, OpResult)>,
     pub reply: Option<Reply>,
 }
 
@@ -103,11 +103,11 @@ pub struct Op {
 pub struct Seen {
     pub at: u64,
     pub node: usize,
-    pub sight: Sight,
+    pub sight: Observation,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum Observation {
     /// It was elected, whether or not it became ready to lead.
     Elected { epoch: u64 },
     /// It leads, and has applied everything committed before.

@@ -8,9 +8,9 @@ use super::rpc::Request;
 use super::stream::Outbox;
 use super::tls::{self, Tls};
 use bytes::Bytes;
-use lictor_api::acl::Speakers;
+use lictor_api::acl::TokenResolver;
 use lictor_api::ca::authority::Key;
-use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::dispatch::leaves::{self, KeyGenerator};
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
@@ -44,7 +44,7 @@ const RPC_HOLD_TIMEOUT: Duration = Duration::from_secs(7);
 pub(super) enum TaskRequest {
     Write(Command, Instant),
     ReadIndex(Instant),
-    Act(Act, Instant),
+    Act(AgentAction, Instant),
     Reach(Index, Instant),
     Wait(Read, Instant),
     Remote { to: SocketAddr, request: Request, timeout: Duration },
@@ -65,7 +65,7 @@ pub(super) struct SimHost {
     /// The endpoints as this machine reaches them, if it is a monitor.
     pub(super) network_view: Mutex<crate::net::Net>,
     facts: Arc<Facts>,
-    speakers: Speakers,
+    speakers: TokenResolver,
     recent: Recent,
     pub(super) state: State,
     pub(super) dependencies: Dependencies,
@@ -106,7 +106,7 @@ impl SimHost {
             wakers: BTreeMap::new(),
             last_id: 0,
         };
-        let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
+        let speakers = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let state = State::new(Options::from_debug(&facts.config), thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::bridge_tests::Link);
@@ -249,7 +249,7 @@ impl Host for SimHost {
         self.poll_state().unix_ms
     }
 
-    fn speakers(&self) -> &Speakers {
+    fn speakers(&self) -> &TokenResolver {
         &self.speakers
     }
 
@@ -296,7 +296,7 @@ impl Host for SimHost {
         self.submit_to_agent(TaskRequest::ReadIndex(deadline)).await
     }
 
-    async fn act(&self, act: Act, deadline: Instant) -> Answer {
+    async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
         self.submit_to_agent(TaskRequest::Act(act, deadline)).await
     }
 

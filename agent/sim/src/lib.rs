@@ -8,8 +8,8 @@
 //! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed
 //! therefore have the same trace, and the tests check that.
 //!
-//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] is a simulation run that injects the faults
-//! of a seed, and [`broken`] then lists the invariants that it violated. [`large`] measures the servers' work in
+//! A [`World`] is the cluster, which a test can drive by hand. A [`Simulation`] is a simulation run that injects the faults
+//! of a seed, and [`violated_invariants`] then lists the invariants that it violated. [`large`] measures the servers' work in
 //! clusters of many agents.
 
 #[cfg(test)]
@@ -58,12 +58,12 @@ mod world;
 pub use bug::Bug;
 pub use client::call;
 pub use clock::Clock;
-pub use disk::{ByteDisk, Mounted, has_segments};
+pub use disk::{ByteDisk, MountedFile, has_segments};
 pub use fault::names as fault_names;
-pub use history::{Ended, Kind, Mode, Op, Seen, Sight};
-pub use invariant::{INVARIANTS, Invariant, broken};
-pub use logs::{Agreed, Election, Logs, Position};
+pub use history::{Observation, Op, OpKind, OpResult, ReadMode, Seen};
+pub use invariant::{INVARIANTS, Invariant, violated_invariants};
+pub use logs::{CommittedCommand, Election, Logs, Position};
 pub use net::{Endpoint, Net};
 pub use node::{Node, Process};
-pub use simulation::{Death, Plan, Storm};
+pub use simulation::{Death, Plan, Simulation};
 pub use world::{MS, SECOND, Setup, World};

@@ -2,8 +2,8 @@
 //! writes with current and old sequencers.
 
 use super::client::call;
-use super::history::{Ended, Kind};
-use super::simulation::Storm;
+use super::history::{OpKind, OpResult};
+use super::simulation::Simulation;
 use super::world::World;
 use lictor_api::call::Method;
 use uuid::Uuid;
@@ -21,47 +21,47 @@ pub(super) fn keys() -> impl Iterator<Item = String> {
 impl World {
     /// Creates a session with this body.
     pub fn open(&mut self, node: usize, body: &str) -> usize {
-        self.operate(node, Kind::Open, call(Method::Put, "/v1/session/create", body))
+        self.operate(node, OpKind::Open, call(Method::Put, "/v1/session/create", body))
     }
 
     pub fn renew(&mut self, node: usize, session: Uuid) -> usize {
         let call = call(Method::Put, &format!("/v1/session/renew/{session}"), "");
-        self.operate(node, Kind::Renew { session }, call)
+        self.operate(node, OpKind::Renew { session }, call)
     }
 
     pub fn close(&mut self, node: usize, session: Uuid) -> usize {
         let call = call(Method::Put, &format!("/v1/session/destroy/{session}"), "");
-        self.operate(node, Kind::Close { session }, call)
+        self.operate(node, OpKind::Close { session }, call)
     }
 
     pub fn lock(&mut self, node: usize, key: &str, value: &str, session: Uuid) -> usize {
-        let kind = Kind::Lock { key: key.to_owned(), value: value.to_owned(), session };
+        let kind = OpKind::Lock { key: key.to_owned(), value: value.to_owned(), session };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?acquire={session}"), value))
     }
 
     pub fn unlock(&mut self, node: usize, key: &str, value: &str, session: Uuid) -> usize {
-        let kind = Kind::Unlock { key: key.to_owned(), value: value.to_owned(), session };
+        let kind = OpKind::Unlock { key: key.to_owned(), value: value.to_owned(), session };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?release={session}"), value))
     }
 
     pub fn sequencer(&mut self, node: usize, key: &str) -> usize {
-        let kind = Kind::Sequencer { key: key.to_owned() };
+        let kind = OpKind::Sequencer { key: key.to_owned() };
         self.operate(node, kind, call(Method::Get, &format!("/v1/lock/sequencer/{key}"), ""))
     }
 
     pub fn put_fenced(&mut self, node: usize, key: &str, value: &str, sequencer: &str) -> usize {
-        let kind = Kind::Fenced { key: key.to_owned(), value: value.to_owned(), sequencer: sequencer.to_owned() };
+        let kind = OpKind::Fenced { key: key.to_owned(), value: value.to_owned(), sequencer: sequencer.to_owned() };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?sequencer={sequencer}"), value))
     }
 }
 
-impl Storm {
+impl Simulation {
     /// Does one random operation on a lock, through any node.
     pub(super) fn lock_operation(&mut self) -> usize {
         let node = self.choose(self.world.nodes.len());
         let key = format!("lock-{}", self.lock_rng.below(KEYS));
         let value = format!("v{}", self.world.history.len());
-        let sessions = self.returned(|kind| *kind == Kind::Open);
+        let sessions = self.returned(|kind| *kind == OpKind::Open);
         let session = sessions.get(self.choose(sessions.len().min(6))).and_then(|id| id.parse().ok());
         let Some(session) = session else { return self.open_session(node) };
         match self.lock_rng.below(16) {
@@ -72,7 +72,7 @@ impl Storm {
             11 => self.world.close(node, session),
             12..14 => self.world.sequencer(node, &key),
             _ => {
-                let sequencers = self.returned(|kind| matches!(kind, Kind::Sequencer { .. }));
+                let sequencers = self.returned(|kind| matches!(kind, OpKind::Sequencer { .. }));
                 match sequencers.get(self.choose(sequencers.len().min(4))).cloned() {
                     Some(sequencer) => self.world.put_fenced(node, "guarded", &value, &sequencer),
                     None => self.world.sequencer(node, &key),
@@ -96,10 +96,10 @@ impl Storm {
     }
 
     /// Recently returned sessions or sequencers, the latest first.
-    fn returned(&self, is_wanted: impl Fn(&Kind) -> bool) -> Vec<String> {
+    fn returned(&self, is_wanted: impl Fn(&OpKind) -> bool) -> Vec<String> {
         let recent = self.world.history.iter().rev().take(REMEMBERED);
         let returned = recent.filter(|op| is_wanted(&op.kind)).filter_map(|op| match &op.ended {
-            Some((_, Ended::Given(text))) => Some(text.clone()),
+            Some((_, OpResult::Given(text))) => Some(text.clone()),
             _ => None,
         });
         returned.collect()

@@ -38,7 +38,7 @@ pub struct Election {
 
 /// A committed command.
 #[derive(Clone, Debug)]
-pub struct Agreed {
+pub struct CommittedCommand {
     pub index: u64,
     /// When the first server was seen to have applied it.
     pub at: u64,
@@ -73,7 +73,7 @@ pub struct Logs {
     pub applied: Vec<(usize, Position)>,
     pub elections: Vec<Election>,
     /// In the order of the log.
-    pub commands: Vec<Agreed>,
+    pub commands: Vec<CommittedCommand>,
     agreed: BTreeMap<u64, Position>,
     elected: BTreeSet<(usize, u64)>,
 }
@@ -147,7 +147,7 @@ impl Logs {
             }
             self.agreed.insert(position.index, *position);
             if let Some(Entry { time_ms, command, .. }) = entry(record) {
-                self.commands.push(Agreed { index: position.index, at: now, time_ms, command });
+                self.commands.push(CommittedCommand { index: position.index, at: now, time_ms, command });
             }
         }
         if let Some(base) = log.base {
@@ -182,7 +182,7 @@ impl World {
         };
         let epoch = status.epoch;
         if self.logs.elected(node, epoch) {
-            self.observe(node, super::history::Sight::Elected { epoch });
+            self.observe(node, super::history::Observation::Elected { epoch });
         }
     }
 }

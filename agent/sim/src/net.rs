@@ -1,7 +1,7 @@
 //! The simulated network with its partitions, delays and losses, and the endpoints of checks.
 
 use lictor_base::rng::Rng;
-use lictor_local::checks::{Captured, Outcome, Probe};
+use lictor_local::checks::{CapturedOutput, Outcome, Probe};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -84,11 +84,12 @@ impl Net {
             Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
             Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } => {
-                return (quick.min(*timeout), Outcome::Exited { code: Some(0), output: Captured::default() });
+                return (quick.min(*timeout), Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
             }
         };
         let http = matches!(probe, Probe::Http { .. });
-        let answered = |code: u16| Outcome::Answered { code, reason: format!("{code}"), body: Captured::default() };
+        let answered =
+            |code: u16| Outcome::Answered { code, reason: format!("{code}"), body: CapturedOutput::default() };
         match self.endpoints.get(target).copied().unwrap_or(Endpoint::Refuses) {
             Endpoint::Status(code) if http => (quick, answered(code)),
             Endpoint::Open if http => (quick, answered(200)),

@@ -3,7 +3,7 @@
 //! Two invariants hold. No agent answers from, or writes to, a cluster that it was not told to join. And within two
 //! retry intervals of `retry_join` leading to its servers, every agent is back. `.ci/seeds` runs more seeds.
 
-use crate::{Ended, Mode, SECOND, Setup, World, dns};
+use crate::{OpResult, ReadMode, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
 use lictor_api::port::restore;
 use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
@@ -127,14 +127,14 @@ impl Network {
     fn step(&mut self) {
         let node = self.below(self.homes.len());
         if self.moving != Some(node) {
-            self.reads.push((self.world.get(node, "owner", Mode::Stale), self.homes[node]));
+            self.reads.push((self.world.get(node, "owner", ReadMode::Stale), self.homes[node]));
             self.world.put(node, NAMES[self.homes[node]], "");
             self.look_up(node);
         }
         self.world.run(SECOND / 4);
         let Self { world, context, .. } = &*self;
         for (read, home) in &self.reads {
-            if let Some((_, Ended::Found { value: Some(owner), .. })) = &world.history[*read].ended {
+            if let Some((_, OpResult::Found { value: Some(owner), .. })) = &world.history[*read].ended {
                 assert_eq!(
                     owner, NAMES[*home],
                     "{context}: a read at {} is from another cluster",
@@ -330,10 +330,10 @@ impl Network {
     }
 
     fn assert_reads_owner(&mut self, node: usize) {
-        let read = self.world.get(node, "owner", Mode::Default);
+        let read = self.world.get(node, "owner", ReadMode::Default);
         self.world.run(SECOND);
         let ended = &self.world.history[read].ended;
-        assert!(matches!(ended, Some((_, Ended::Found { value: Some(_), .. }))), "{}: {ended:?}", self.context);
+        assert!(matches!(ended, Some((_, OpResult::Found { value: Some(_), .. }))), "{}: {ended:?}", self.context);
     }
 
     /// `retry_join` leads to one machine of the other cluster, and to nothing else.

@@ -17,10 +17,10 @@ use lictor_config::facts::Facts;
 use lictor_config::{self as config, Resolved};
 use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, reopen_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
-use lictor_core::agent::{self, Agent, Parts};
+use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::effect::{Job, Ticket};
 use lictor_core::event::{Event, LANES, Lane};
-use lictor_core::owned::{Owned, Settings};
+use lictor_core::owned::{LocalRegistry, Settings};
 use lictor_core::server::reconcile::VERSION_META;
 use lictor_core::server::role::{History, Role, RoleConfig};
 use lictor_core::view::{CONSUL_LEVEL, LocalView, View};
@@ -219,8 +219,12 @@ impl Node {
             (None, None)
         };
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned =
-            Owned::start(self.owned_settings(self.catalog_node(), &facts.config, at_zero), records, rng.split(), now);
+        let owned = LocalRegistry::start(
+            self.owned_settings(self.catalog_node(), &facts.config, at_zero),
+            records,
+            rng.split(),
+            now,
+        );
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let gossip = self.gossip(&facts, role.as_ref(), seed, rng.split(), now)?;
@@ -231,7 +235,7 @@ impl Node {
             node: self.id,
             name: self.name.clone(),
         };
-        let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+        let mut agent = Agent::new(AgentComponents { facts: Arc::clone(&facts), gossip, role, owned });
         if let Some(pool) = self.wan_pool(&facts, &mut rng, now) {
             agent.set_wan(pool, now);
         }

@@ -3,7 +3,7 @@
 
 use super::bug::Bug;
 use super::fault::FAULTS;
-use super::history::{Ended, Kind, Mode, Seen, Sight};
+use super::history::{Observation, OpKind, OpResult, ReadMode, Seen};
 use super::invariant;
 use super::node::Node;
 use super::world::{MS, SECOND, Setup, World};
@@ -51,7 +51,7 @@ impl Plan {
     }
 
     /// Executes the simulation run.
-    pub fn run(self) -> Storm {
+    pub fn run(self) -> Simulation {
         let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);
         // With half of the seeds, servers that lag behind are sent a snapshot at once.
@@ -63,7 +63,7 @@ impl Plan {
         let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
-        let mut sim = Storm::new(self.seed, world, Vec::new());
+        let mut sim = Simulation::new(self.seed, world, Vec::new());
         sim.world.run_until(30 * SECOND, |world| world.leader().is_some());
         if sim.world.production {
             // Client agents get their certificates.
@@ -98,7 +98,7 @@ pub(super) struct Corruption {
 }
 
 /// A finished simulation run, with its final state.
-pub struct Storm {
+pub struct Simulation {
     pub seed: u64,
     pub world: World,
     /// A timestamped description of each injected fault.
@@ -119,7 +119,7 @@ pub struct Storm {
     pub(super) moves: u8,
 }
 
-impl Storm {
+impl Simulation {
     fn new(seed: u64, world: World, plan: Vec<String>) -> Self {
         let rng = Rng::new(seed ^ 0x5707_3a11);
         let lock_rng = Rng::new(seed ^ 0x10c4_e125);
@@ -226,9 +226,9 @@ impl Storm {
                 let index = self.last_modify_index(&key);
                 self.world.cas(node, &key, &value, index)
             }
-            11..15 => self.world.get(node, &key, Mode::Default),
-            15 | 16 => self.world.get(node, &key, Mode::Consistent),
-            17 | 18 => self.world.get(node, &key, Mode::Stale),
+            11..15 => self.world.get(node, &key, ReadMode::Default),
+            15 | 16 => self.world.get(node, &key, ReadMode::Consistent),
+            17 | 18 => self.world.get(node, &key, ReadMode::Stale),
             19 | 20 => self.service_operation(node),
             _ => {
                 let seen = self.world.process(node).map_or(1, |process| process.view.store.index().0.max(1));
@@ -240,7 +240,7 @@ impl Storm {
     /// The `ModifyIndex` in the last response about this key; 0 if there was none, or no value.
     fn last_modify_index(&self, key: &str) -> u64 {
         let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
-            (Kind::Get { key: theirs, .. }, Some((_, Ended::Found { modified, .. }))) if theirs == key => {
+            (OpKind::Get { key: theirs, .. }, Some((_, OpResult::Found { modified, .. }))) if theirs == key => {
                 Some(*modified)
             }
             _ => None,
@@ -268,7 +268,9 @@ impl Storm {
     fn wipe_unrecoverable_log(&mut self) {
         let refuses = |corruption: &Corruption| {
             let dead = |seen: &Seen| {
-                seen.node == corruption.node && seen.at >= corruption.since && matches!(seen.sight, Sight::Dead(_))
+                seen.node == corruption.node
+                    && seen.at >= corruption.since
+                    && matches!(seen.sight, Observation::Dead(_))
             };
             corruption.emptied.is_none()
                 && self.world.nodes[corruption.node].process.is_none()
@@ -372,8 +374,8 @@ impl Storm {
             let first = wanted[self.below(wanted.len())];
             let second = wanted[self.below(wanted.len())];
             let key = format!("key-{number}");
-            self.world.get(first, &key, Mode::Consistent);
-            self.world.get(second, &key, Mode::Default);
+            self.world.get(first, &key, ReadMode::Consistent);
+            self.world.get(second, &key, ReadMode::Default);
         }
         let all_ended = |world: &World| world.history.iter().rev().take(64).all(|op| op.ended.is_some());
         self.world.run_until(20 * SECOND, all_ended);

@@ -7,7 +7,7 @@ use super::hub::Message;
 use super::rpc::Requester;
 use super::world::{MS, SimEvent, World};
 use bytes::Bytes;
-use lictor_api::call::{Act, Call, Reply};
+use lictor_api::call::{AgentAction, Call, Reply};
 use lictor_api::host::Host;
 use lictor_api::http::answer;
 use lictor_api::hub::{Unheard, Waiter};
@@ -190,7 +190,7 @@ impl World {
                 self.send_to_agent(node, id, deadline, Event::Write { ticket: id, command })
             }
             TaskRequest::ReadIndex(deadline) => self.send_to_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
-            TaskRequest::Act(Act::Join(names), deadline) => {
+            TaskRequest::Act(AgentAction::Join(names), deadline) => {
                 self.send_to_agent(
                     node,
                     id,
@@ -198,7 +198,7 @@ impl World {
                     Event::Join { addresses: self.resolve_hosts(&names), ticket: id },
                 );
             }
-            TaskRequest::Act(Act::JoinConfigured(names), deadline) => {
+            TaskRequest::Act(AgentAction::JoinConfigured(names), deadline) => {
                 self.nodes[node].join_rounds.push(self.now);
                 self.send_to_agent(
                     node,
@@ -207,7 +207,7 @@ impl World {
                     Event::JoinConfigured { addresses: self.resolve_hosts(&names), ticket: id },
                 );
             }
-            TaskRequest::Act(Act::JoinWan { names, .. }, deadline) => {
+            TaskRequest::Act(AgentAction::JoinWan { names, .. }, deadline) => {
                 let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
                 self.send_to_agent(node, id, deadline, Event::Wan(WanEvent::Join { addresses, ticket: id }));
             }

@@ -11,8 +11,8 @@ use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::call::{Certify, Reply};
 use lictor_api::host::Host as _;
 use lictor_api::http::connect;
-use lictor_api::port::enrol::{self, NotEnrolled};
-use lictor_api::port::{Caller, Peer};
+use lictor_api::port::enrol::{self, EnrolmentError};
+use lictor_api::port::{Peer, PeerConnection};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
 use lictor_api::tasks::enrol::AgentCertificate;
@@ -74,7 +74,7 @@ pub(super) fn leaf(request: &Certify, view: &View, unix_ms: u64) -> Option<Reply
     Some(connect::signed(&certificate, view.applied, Duration::from_secs(72 * 3600)))
 }
 
-pub(super) fn sign(server: &SimHost, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
+pub(super) fn sign(server: &SimHost, request: &AskedCertificate) -> Result<Bytes, EnrolmentError> {
     let (root, identity) = enrol::issuer(server, request)?;
     Ok(rpc::encode(&Certificate { root: root.id.clone(), identity, expires_ms: server.unix_ms() + LIFE_MS }))
 }
@@ -128,12 +128,12 @@ impl World {
     }
 
     /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
-    pub(super) fn caller(&self, agent: usize, server: usize) -> Caller {
+    pub(super) fn caller(&self, agent: usize, server: usize) -> PeerConnection {
         let process = self.process(agent);
         if let [Some(from), Some(to)] = [agent, server].map(|node| self.nodes[node].datacenter.map(federation::name))
             && from != to
         {
-            let caller = Caller::new(Peer::Client, true);
+            let caller = PeerConnection::new(Peer::Client, true);
             let name = self.nodes[agent].name.clone();
             let from = Hello { version: VERSION, datacenter: from, cluster: None, node: Uuid::nil(), name };
             let _ = caller.greet_remote(&to.clone(), Greeting { from, to }, self.nodes[agent].server);
@@ -148,7 +148,7 @@ impl World {
         let name = self.nodes[agent].name.clone();
         let crashed = Hello { version: VERSION, datacenter: String::new(), cluster: None, node: Uuid::nil(), name };
         let hello = process.map_or(&crashed, |process| &process.hello);
-        let caller = Caller::new(peer, true);
+        let caller = PeerConnection::new(peer, true);
         if let Some(lineage) = self.nodes[agent].lineage.filter(|_| !self.nodes[agent].server) {
             caller.set_lineage(lineage);
         }

@@ -4,7 +4,7 @@ use super::bug::{self, Bug};
 use super::clock::Clock;
 use super::discovery::Discovery;
 use super::disk::ByteDisk;
-use super::history::{Op, Seen, Sight};
+use super::history::{Observation, Op, Seen};
 use super::hub::Message;
 use super::logs::Logs;
 use super::net::Net;
@@ -231,7 +231,7 @@ impl World {
         self.queue.insert((when.max(self.now), self.sequence), (node, life, event));
     }
 
-    pub(super) fn observe(&mut self, node: usize, sight: Sight) {
+    pub(super) fn observe(&mut self, node: usize, sight: Observation) {
         self.seen.push(Seen { at: self.now, node, sight });
     }
 
@@ -383,14 +383,14 @@ impl World {
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
         if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
-            self.observe(node, Sight::Dead(problem));
+            self.observe(node, Observation::Dead(problem));
             if self.supervised {
                 self.start_later(node, 2 * SECOND);
             }
             return;
         }
         if let Some(cluster) = self.nodes[node].process.as_ref().and_then(|process| process.hello.cluster) {
-            self.observe(node, Sight::Cluster(cluster));
+            self.observe(node, Observation::Cluster(cluster));
         }
         self.schedule_turn(node);
         self.start_wan_tasks(node);
@@ -519,7 +519,7 @@ impl World {
 
     /// Handles an agent that exits by itself.
     pub(super) fn handle_exit(&mut self, node: usize, why: String) {
-        self.observe(node, Sight::Ended(why));
+        self.observe(node, Observation::Ended(why));
         self.stop_tasks(node);
         self.crash(node, false);
         if self.supervised {

@@ -1,7 +1,7 @@
 //! The data of an argument: its own text, a file's content (`@file`), or standard input (`-`).
 
 use lictor_base::cause::cause;
-use lictor_config::encoding::{NotText, decode};
+use lictor_config::encoding::{EncodingError, decode};
 use std::io::{self, Read as _};
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use std::path::Path;
 pub(crate) enum ReadError {
     Stdin(io::Error),
     File(String, io::Error),
-    Text(NotText),
+    Text(EncodingError),
 }
 
 /// The texts are those of Consul.

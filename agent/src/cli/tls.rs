@@ -4,7 +4,7 @@ use super::args::{flag_value, flag_values, is_on, text, texts};
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::os;
 use clap::{Arg, ArgMatches, Command};
-use lictor_api::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
+use lictor_api::ca::agents::{self, CaOptions, CertificateOptions, PemPair, SigningError};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
 use lictor_pki::PrivateKey;
@@ -54,7 +54,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
     if !limited && !more.is_empty() {
         return Err(CommandError::Usage("-additional-name-constraint requires -name-constraint".to_owned()));
     }
-    let new = NewAuthority {
+    let new = CaOptions {
         name: flag_value(matches, "common-name").unwrap_or_default(),
         days: valid_days(matches)?,
         domains: if limited { [vec![domain.clone(), "localhost".to_owned()], more].concat() } else { Vec::new() },
@@ -62,7 +62,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
     };
     let [certificate, key] = authority_files(&domain);
     free([&certificate, &key])?;
-    let created = agents::found(&new, now()).map_err(refused)?;
+    let created = agents::generate_ca(&new, now()).map_err(refused)?;
     save(&created, &certificate, &key)
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
             .map_err(|_bad| CommandError::Usage(format!("-additional-ipaddress={written} is not an IP address")))?;
         addresses.push(address);
     }
-    let new = NewCertificate { names, addresses, days: valid_days(matches)?, for_agents: kind != "cli" };
+    let new = CertificateOptions { names, addresses, days: valid_days(matches)?, for_agents: kind != "cli" };
     let [authority, key] = authority_files(&domain);
     let authority = flag_value(matches, "ca").unwrap_or(authority);
     let key = flag_value(matches, "key").unwrap_or(key);
@@ -119,7 +119,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
             |error: io::Error| CommandError::Refused(format!("Error reading {what}: open {path}: {}", cause(&error)));
         std::fs::read_to_string(path).map_err(failed)
     };
-    let signer = Pair { certificate: read("CA", &authority)?, key: read("CA key", &key)? };
+    let signer = PemPair { certificate: read("CA", &authority)?, key: read("CA key", &key)? };
     // `certify` does not say what is wrong with a key.
     PrivateKey::from_pem(&signer.key).map_err(|error| CommandError::Refused(format!("{key}: {error}")))?;
     let created = agents::certify(&new, &signer, now()).map_err(refused)?;
@@ -153,7 +153,7 @@ pub(super) fn now() -> u64 {
     clock::unix_ms() / 1000
 }
 
-pub(super) fn refused(error: NotSigned) -> CommandError {
+pub(super) fn refused(error: SigningError) -> CommandError {
     CommandError::Refused(error.to_string())
 }
 
@@ -172,7 +172,7 @@ pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), CommandEr
 }
 
 /// Writes both files, or none.
-fn save(created: &Pair, certificate: &str, key: &str) -> Result<Output, CommandError> {
+fn save(created: &PemPair, certificate: &str, key: &str) -> Result<Output, CommandError> {
     create(key.as_ref(), 0o600, &created.key)?;
     create(certificate.as_ref(), 0o644, &created.certificate).inspect_err(|_| {
         let _ = std::fs::remove_file(key);

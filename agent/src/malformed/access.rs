@@ -1,7 +1,7 @@
 //! Decoders of credentials, rules and selectors.
 
 use super::Verdict;
-use lictor_api::acl::jwt::{Signer, Trust};
+use lictor_api::acl::jwt::{JwtValidator, Signer};
 use lictor_api::acl::rules;
 use lictor_api::ca::{agents, authority};
 use lictor_api::call::filter::{Filter, shape};
@@ -12,11 +12,11 @@ use std::sync::LazyLock;
 
 const NOW: u64 = 1_800_000_000;
 
-static ISSUER: LazyLock<(Signer, Trust)> = LazyLock::new(|| {
+static ISSUER: LazyLock<(Signer, JwtValidator)> = LazyLock::new(|| {
     let signer = Signer::new().expect("randomness");
     let config = json!({"JWTValidationPubKeys": [signer.public_pem()], "ClaimMappings": {"/a/0": "a"},
         "ListClaimMappings": {"groups": "groups"}});
-    (signer, Trust::read(&config).expect("a valid key"))
+    (signer, JwtValidator::read(&config).expect("a valid key"))
 });
 
 /// The rules of a policy.
@@ -39,7 +39,7 @@ pub(super) fn jwt(bytes: &[u8]) -> Verdict {
 /// The configuration of an auth method, with its public keys.
 pub(super) fn auth_method(bytes: &[u8]) -> Verdict {
     let config: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    let trust = Trust::read(&config).map_err(|error| error.to_string())?;
+    let trust = JwtValidator::read(&config).map_err(|error| error.to_string())?;
     let token = ISSUER.0.sign(&json!({"iat": NOW})).expect("randomness");
     assert!(trust.claims(&token, NOW).is_err(), "a token of another issuer");
     Ok(())

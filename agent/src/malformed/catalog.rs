@@ -1,7 +1,7 @@
 //! Malformed log entries and snapshots: bytes that could make servers diverge, or stop all of them at once.
 
 use bytes::Bytes;
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::model::{DIMENSIONS, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::query::execute;
 use lictor_catalog::{
@@ -17,7 +17,7 @@ use uuid::Uuid;
 /// snapshot.
 pub(super) fn entry(bytes: &[u8]) -> Verdict {
     let entry = Entry::decode(bytes).map_err(|unreadable| unreadable.to_string())?;
-    survives(&entry, Entry::encode, Entry::decode);
+    assert_round_trip(&entry, Entry::encode, Entry::decode);
     let mut store = small();
     let mut twin = small();
     for index in [10, 11] {
@@ -35,7 +35,7 @@ pub(super) fn sequencer(bytes: &[u8]) -> Verdict {
     let read = |bytes: &[u8]| str::from_utf8(bytes).unwrap_or_default().parse::<Sequencer>();
     let sequencer = read(bytes).map_err(|bad| bad.to_string())?;
     assert_eq!(sequencer.to_string().as_bytes(), bytes, "one sequencer has one text");
-    survives(&sequencer, Sequencer::to_string, read);
+    assert_round_trip(&sequencer, Sequencer::to_string, read);
     Ok(())
 }
 

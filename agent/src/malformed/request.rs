@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use lictor_api::acl::ANYONE;
-use lictor_api::call::{Act, Call, Params, Plan, Reply};
+use lictor_api::call::{AgentAction, Call, Params, Plan, Reply};
 use lictor_api::http::routes::plan;
 use lictor_api::http::{Context, answer, wire};
 use lictor_api::hub;
 use lictor_api::rpc;
-use lictor_base::malformed::{Verdict, survives};
+use lictor_base::malformed::{Verdict, assert_round_trip};
 use lictor_base::time::Instant;
 use lictor_catalog::{Check, Command, Entry, Index, Node, Outcome, Service, Store};
 use lictor_config as config;
@@ -24,7 +24,7 @@ const ID: Uuid = Uuid::from_u128(1);
 /// A request as text, with its target as in the request line. Its handler makes a plan, which is carried out.
 pub(crate) fn call(bytes: &[u8]) -> Verdict {
     let call = read(bytes)?;
-    survives(&call, rpc::encode, rpc::decode);
+    assert_round_trip(&call, rpc::encode, rpc::decode);
     let world = World::new();
     match plan(&world.context(), &call) {
         Plan::Answer(reply) => is_sound(&reply),
@@ -37,8 +37,8 @@ pub(crate) fn call(bytes: &[u8]) -> Verdict {
             is_sound(&answer::read_reply(&read, found.index, &found.encoded, answer::Freshness::default(), false))
         }
         Plan::Write(command, how) => written(&world.view.store, command, how),
-        Plan::Act(Act::Local(change)) => lictor_local::malformed::change(*change),
-        Plan::Act(Act::Fire(announcement)) => {
+        Plan::Act(AgentAction::Local(change)) => lictor_local::malformed::change(*change),
+        Plan::Act(AgentAction::Fire(announcement)) => {
             is_sound(&answer::fired(lictor_gossip::malformed::fire(*announcement), false))
         }
         // The other plans only contain text that is no longer than the request.
@@ -97,7 +97,7 @@ fn is_sound(reply: &Reply) -> Verdict {
 /// A command that a handler made: every server must be able to apply it.
 fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) -> Verdict {
     let entry = Entry { time_ms: 1, id: 1, command };
-    survives(&entry, Entry::encode, Entry::decode);
+    assert_round_trip(&entry, Entry::encode, Entry::decode);
     let mut store = store.clone();
     let applied = store.apply(Index(99), &entry);
     for query in [

@@ -8,7 +8,7 @@ use lictor_api::rpc::{
     Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
     News, Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode, wan,
 };
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::command::AclKey;
 use lictor_catalog::replication::{SharedChange, SharedVersion};
 use lictor_catalog::store::Scope;
@@ -58,7 +58,7 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
 fn one<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) -> bool {
     match decode_request::<T>(bytes) {
         Ok(message) => {
-            survives(&message, encode, decode::<T>);
+            assert_round_trip(&message, encode, decode::<T>);
             true
         }
         Err(Malformed) => false,

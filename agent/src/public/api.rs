@@ -2,44 +2,51 @@
 
 pub mod acl {
     pub use lictor_api::acl::{
-        ANYONE, Identified, May, Speaker, Speakers, Stranger, Who, digest, draw, permit_change, permit_run, refusal,
-        unknown,
+        ANYONE, Caller as Speaker, Permissions as May, Principal as Who, ResolvedToken as Identified,
+        TokenError as Stranger, TokenResolver as Speakers, denied_outcome as refusal, digest, generate_ids as draw,
+        permit_change, permit_run, token_error_outcome as unknown,
     };
     pub mod jwt {
-        pub use lictor_api::acl::jwt::{BadJwt, BadTrust, Claims, Signer, Trust};
+        pub use lictor_api::acl::jwt::{
+            Claims, JwtConfigError as BadTrust, JwtError as BadJwt, JwtValidator as Trust, Signer,
+        };
     }
     pub mod rules {
-        pub use lictor_api::acl::rules::{BadRules, parse};
+        pub use lictor_api::acl::rules::{RulesError as BadRules, parse};
     }
 }
 
 pub mod ca {
     pub mod agents {
-        pub use lictor_api::ca::agents::{NewAuthority, NewCertificate, NotSigned, Pair, certify, found, validity};
+        pub use lictor_api::ca::agents::{
+            CaOptions as NewAuthority, CertificateOptions as NewCertificate, PemPair as Pair,
+            SigningError as NotSigned, certify, generate_ca as found, validity,
+        };
     }
     pub mod authority {
         pub use lictor_api::ca::authority::{
-            Certificate, Holder, Key, certify, certify_agent, found, generate, holder, trust_domain,
+            Certificate, Holder, Key, certify, certify_agent, generate, generate_root as found, holder, trust_domain,
         };
     }
     pub mod pem {
         pub use lictor_api::ca::pem::{certificate, key};
     }
     pub mod settings {
-        pub use lictor_config::signing::{BadSigning, provided_by, read};
+        pub use lictor_config::signing::{CaConfigError as BadSigning, provided_by, read};
     }
 }
 
 pub mod call {
     pub use lictor_api::call::{
-        Act, Blocking, Call, Certify, Consistency, Encoding, Form, LeafRead, Method, Params, Plan, Read, Reply, Report,
-        Shown, Source, Subject, Survey, WriteAnswer,
+        AgentAction as Act, Blocking, Call, Certify, Consistency, Encoding, Form, LeafRead, Method, Params, Plan, Read,
+        Reply, Report, Shown, Source, Subject, Survey, WriteAnswer,
     };
     pub mod filter {
-        pub use lictor_api::call::filter::{BadFilter, Filter};
+        pub use lictor_api::call::filter::{Filter, FilterError as BadFilter};
         pub mod shape {
             pub use lictor_api::call::filter::shape::{
-                CATALOG_SERVICE, CHECK, Fields, HEALTH, LOGIN, MEMBER, NODE, NODE_DUMP, SERVICE, Shape, Unknown,
+                CATALOG_SERVICE, CHECK, Fields, HEALTH, LOGIN, MEMBER, NODE, NODE_DUMP, SERVICE,
+                SelectorError as Unknown, Shape,
             };
         }
     }
@@ -49,25 +56,32 @@ pub mod call {
 }
 
 pub mod forward {
-    pub use lictor_api::authorize::{By, identify, identify_here, may_save, submit, submit_forwarded};
-    pub use lictor_api::cache::rows::{aliased, own_rows, part, seen};
-    pub use lictor_api::cache::views::changes;
+    pub use lictor_api::authorize::{
+        Submitter as By, authorize_backup as may_save, identify, identify_locally as identify_here, submit,
+        submit_forwarded,
+    };
+    pub use lictor_api::cache::rows::{
+        alias_status as aliased, fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen,
+    };
+    pub use lictor_api::cache::views::next_follow_message as changes;
     pub use lictor_api::compat::{join, seen_by_agent, serve_forwarded};
-    pub use lictor_api::dispatch::write::acted;
-    pub use lictor_api::dispatch::{admits, serve};
+    pub use lictor_api::dispatch::write::action_response as acted;
+    pub use lictor_api::dispatch::{is_route_authorized as admits, serve};
     pub use lictor_api::forward::{
-        Decision as Next, Placement as Where, RetryState as Journey, current, given_up, other_leadership,
-        other_servers, outcome_unknown, place, place_read, place_write, proposed, servers, still_leads,
+        Decision as Next, Placement as Where, RetryState as Journey, confirmed_view as current,
+        ensure_leader as still_leads, leadership_differs as other_leadership, outcome_unknown, place, place_read,
+        place_write, proposal_attempt as proposed, servers, servers_differ as other_servers,
+        unserved_response as given_up,
     };
     pub use lictor_api::host::{Attempt, Host, Operation};
-    pub use lictor_api::port::enrol::{NotEnrolled, certificate, settings};
+    pub use lictor_api::port::enrol::{EnrolmentError as NotEnrolled, certificate, settings};
     pub use lictor_api::state::cache::{CachedRows as Held, Entries as Parts, STALE, Snapshot as ToSave};
 }
 
 pub mod http {
     pub use lictor_api::http::{Context, Handler, pretty};
     pub mod acl {
-        pub use lictor_api::http::acl::{FILTERED, MISSING_RULE, denied, replication, stranger};
+        pub use lictor_api::http::acl::{FILTERED, MISSING_RULE, denied, replication, token_error as stranger};
         pub mod agent {
             pub use lictor_api::http::acl::agent::set;
         }
@@ -108,7 +122,7 @@ pub mod http {
             pub use lictor_api::http::agent::identity::{show, version};
         }
         pub mod insight {
-            pub use lictor_api::http::agent::insight::{figures, host, metrics, monitor};
+            pub use lictor_api::http::agent::insight::{host, metrics, metrics_stream as figures, monitor};
         }
         pub mod maintenance {
             pub use lictor_api::http::agent::maintenance::{node, service};
@@ -130,7 +144,9 @@ pub mod http {
         };
     }
     pub mod autopilot {
-        pub use lictor_api::http::autopilot::{Tally, configuration, health, report, set_configuration, state};
+        pub use lictor_api::http::autopilot::{
+            HealthSummary as Tally, configuration, health, report, set_configuration, state,
+        };
     }
     pub mod catalog {
         pub use lictor_api::http::catalog::{
@@ -142,8 +158,8 @@ pub mod http {
     }
     pub mod connect {
         pub use lictor_api::http::connect::{
-            authorize, configuration, kept_roots, leaf, read_signed, roots, set_configuration, sign, signed,
-            signing_call,
+            authorize, cached_roots as kept_roots, configuration, leaf, read_signed, roots, set_configuration, sign,
+            signed, signing_request as signing_call,
         };
     }
     pub mod coordinate {
@@ -156,7 +172,7 @@ pub mod http {
         pub use lictor_api::http::health::{checks, native, node, service, services, state, troubles};
     }
     pub mod keyring {
-        pub use lictor_api::http::keyring::{change, list, told};
+        pub use lictor_api::http::keyring::{change, keyring_response as told, list};
     }
     pub mod kv {
         pub use lictor_api::http::kv::{delete, get, put};
@@ -173,8 +189,8 @@ pub mod http {
         };
         pub mod acl {
             pub use lictor_api::http::openapi::acl::{
-                AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
-                PolicyDefinition, RoleDefinition, TokenDefinition, Variables, Wish,
+                AclQuestion as Wish, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest,
+                LoginRequest, PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
             };
         }
         pub mod body {
@@ -185,7 +201,7 @@ pub mod http {
             };
         }
         pub mod fields {
-            pub use lictor_api::http::openapi::fields::{Unknown, check};
+            pub use lictor_api::http::openapi::fields::{UnknownFieldError as Unknown, check};
         }
         pub mod param {
             pub use lictor_api::http::openapi::param::{
@@ -248,7 +264,7 @@ pub mod http {
     pub mod watch {
         pub use lictor_api::http::watch::{WATCHES_MAX, stream};
         pub mod feed {
-            pub use lictor_api::http::watch::feed::{Feed, Strange};
+            pub use lictor_api::http::watch::feed::{Feed, MalformedResponseError as Strange};
         }
     }
     pub mod wire {

@@ -1,11 +1,13 @@
 //! The public paths of the state machine and of the crates below it.
 
 pub mod agent {
-    pub use lictor_core::agent::{Agent, LEAVE_TIMEOUT, Parts, own_tags};
+    pub use lictor_core::agent::{Agent, AgentComponents as Parts, LEAVE_TIMEOUT, own_tags};
 }
 
 pub mod archive {
-    pub use lictor_core::archive::{ARCHIVE_MAX, Backup, Configuration, Meta, Server, Unfit, pack, unpack};
+    pub use lictor_core::archive::{
+        ARCHIVE_MAX, ArchiveError as Unfit, Backup, Configuration, Meta, Server, pack, unpack,
+    };
 }
 
 pub mod cause {
@@ -14,8 +16,9 @@ pub mod cause {
 
 pub mod checks {
     pub use lictor_local::checks::{
-        Captured, CheckSpec, Checks, Flaps, HttpCheck, InvalidCheck, Judged, Kind, Outcome, Probe, Run, ScriptCheck,
-        SpecError, Start, Tail, TcpCheck, Thresholds, TlsOptions, UdpCheck, Verdict, head,
+        CapturedOutput as Captured, CheckResult as Judged, CheckSpec, Checks, Flaps, HttpCheck, InvalidCheck, Kind,
+        Outcome, Probe, Run, ScriptCheck, SpecError, Start, Tail, TcpCheck, Thresholds, TlsOptions, UdpCheck, Verdict,
+        head,
     };
 }
 
@@ -23,9 +26,9 @@ pub mod config {
     pub use lictor_config::{
         AclConfig, Addresses, AgentArgs, AgentToken, AgentTokens, AuditFile, Authorization, AutoConfig, AutoEncrypt,
         CheckConfig, ConfigError, DnsConfig, DownPolicy, Enforcement, Flag, Format, Host, HttpAddr, HttpConfig,
-        Interface, Introduction, JoinConfig, LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate,
-        RateLimits, Reread, Resolved, Rotation, Soa, Sources, Syslog, TlsConfig, TlsFace, UiConfig, UnixSockets, load,
-        of,
+        Interface, Introduction, JoinConfig, LeaveConfig, Limits, ListenerTls as TlsFace, LogConfig, LogLevel, Ports,
+        RaftConfig, Rate, RateLimits, Reread, Resolved, Rotation, Soa, Sources, Syslog, TlsConfig, UiConfig,
+        UnixSockets, load, of,
     };
     pub mod file {
         pub use lictor_config::file::{Format, Named, parse, read};
@@ -41,7 +44,9 @@ pub mod consensus {
         LogEnd, Make, Member, Members, Mismatch, News, Peer, Ready, RecoverError, Refused, Snapshot, Status, Write,
     };
     pub mod bootstrap {
-        pub use lictor_consensus::bootstrap::{BadPromise, Bootstrap, Candidate, Message, Output, Proposal};
+        pub use lictor_consensus::bootstrap::{
+            Bootstrap, Candidate, Message, Output, PromiseDecodeError as BadPromise, Proposal,
+        };
     }
     pub mod file {
         pub use lictor_consensus::file::{FileBackend, rename};
@@ -60,14 +65,16 @@ pub mod consensus {
     }
     pub mod store {
         pub use lictor_consensus::store::{
-            CHUNK_BYTES_MAX, Chunks, Identity, LogStore, OpenError, Pieces, Recovered, Shown, State, States, Storage,
-            Volatile, Witness, WriteError, open_database,
+            CHUNK_BYTES_MAX, Chunks, DisplayPath as Shown, FailureRecorder as Witness, Identity, LogStore, OpenError,
+            Pieces, Recovered, State, States, Storage, Volatile, WriteError, open_database,
         };
     }
 }
 
 pub mod effect {
-    pub use lictor_core::effect::{Answer, Effect, Ending, Holder, Job, Pushed, ServerClaim, Ticket};
+    pub use lictor_core::effect::{
+        Answer, Effect, ExitReason as Ending, Job, KeyringReport as Holder, PushResult as Pushed, ServerClaim, Ticket,
+    };
 }
 
 pub mod event {
@@ -84,9 +91,10 @@ pub mod facts {
 
 pub mod gossip {
     pub use lictor_gossip::{
-        Announcement, BadKey, CodecError, DialError, EVENT_MAX, EVENT_VERSION, Gossip, GossipConfig, GossipCounts,
-        Identity, JoinError, JoinRefused, Key, KeyOrder, KeyRefused, KeysTold, Member, MemberEvent, MemberStatus,
-        NoKeys, NotFired, Output, UnknownMember, UserEvent,
+        CodecError, DialError, EVENT_MAX, EVENT_VERSION, EventRequest as Announcement, FireError as NotFired, Gossip,
+        GossipConfig, GossipCounts, Identity, JoinError, JoinRefused, Key, KeyLengthError as BadKey,
+        KeyResponse as KeysTold, KeyResponseError as NoKeys, KeyringError as KeyRefused, KeyringOperation as KeyOrder,
+        Member, MemberEvent, MemberStatus, Output, UnknownMember, UserEvent,
     };
 }
 
@@ -96,9 +104,9 @@ pub mod json {
 
 pub mod local {
     pub use lictor_local::{
-        Acceptance, BadRecord, Change, ChecksById, Credential, Effect, Fetched, Heard, Local, LocalOptions, RecordKey,
-        RecordKind, Refused, ServiceSpec, Services, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, Ticket,
-        Write,
+        Acceptance, Change, ChecksById, Credential, Effect, FetchResult as Fetched, Local, LocalOptions,
+        ReceivedEvents as Heard, RecordDecodeError as BadRecord, RecordKey, RecordKind, Refused, ServiceSpec, Services,
+        Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, Ticket, Write,
     };
 }
 
@@ -115,7 +123,9 @@ pub mod nearest {
 }
 
 pub mod order {
-    pub use lictor_core::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
+    pub use lictor_core::order::{
+        ClusterRecoveryError as CannotRecover, OperationError as CannotOperate, RecoveryPlan as Prospect, Reloaded,
+    };
 }
 
 pub mod origin {
@@ -123,7 +133,7 @@ pub mod origin {
 }
 
 pub mod owned {
-    pub use lictor_core::owned::{Owned, Settings};
+    pub use lictor_core::owned::{LocalRegistry as Owned, Settings};
 }
 
 pub mod rng {
@@ -133,7 +143,7 @@ pub mod rng {
 pub mod server {
     pub use lictor_core::server::{offered_level, rpc_addresses};
     pub mod health {
-        pub use lictor_core::server::health::Pulse;
+        pub use lictor_core::server::health::ServerHealthTracker as Pulse;
     }
     pub mod lineage {
         pub use lictor_core::server::lineage::{next, supersedes};
@@ -142,13 +152,13 @@ pub mod server {
         pub use lictor_core::server::reconcile::Reconciler;
     }
     pub mod replica {
-        pub use lictor_core::server::replica::{Diverging, Peer, Replica, TICK};
+        pub use lictor_core::server::replica::{DivergenceError as Diverging, Peer, Replica, TICK};
     }
     pub mod reports {
         pub use lictor_core::server::reports::Reports;
     }
     pub mod role {
-        pub use lictor_core::server::role::{CannotStart, Role, RoleConfig};
+        pub use lictor_core::server::role::{Role, RoleConfig, RoleStartError as CannotStart};
         pub mod operate {}
         pub mod recovery {}
     }
@@ -156,12 +166,12 @@ pub mod server {
         pub use lictor_core::server::tags::{Own, OwnServer, ServerTags, version};
     }
     pub mod voters {
-        pub use lictor_core::server::voters::{Electorate, Progress, keeps_quorum};
+        pub use lictor_core::server::voters::{Progress, VoterPlanner as Electorate, keeps_quorum};
     }
 }
 
 pub mod time {
-    pub use lictor_base::time::{BadDuration, Instant, format_duration, parse_duration};
+    pub use lictor_base::time::{Instant, ParseDurationError as BadDuration, format_duration, parse_duration};
 }
 
 pub mod unserved {

@@ -4,9 +4,9 @@ use crate::cluster::{Agent, lictor, until, write};
 use crate::port::client::{Port, certificate_of};
 use crate::port::closed;
 use crate::production::Secure;
-use lictor_agent::ca::agents::{self, NewAuthority};
 use lictor_agent::rpc::{AskedCertificate, encode};
 use lictor_agent::runtime::rpc::frame;
+use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -83,7 +83,7 @@ async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
 
     // Another CA is trusted, and `verify_outgoing` is not set.
     let wrong = secure.folder.join("other-ca.pem");
-    write(&wrong, &agents::found(&NewAuthority::default(), 0).unwrap().certificate);
+    write(&wrong, &agents::generate_ca(&CaOptions::default(), 0).unwrap().certificate);
     let tls = format!("-hcl=auto_encrypt {{ tls = true }} tls {{ defaults {{ ca_file = \"{}\" }} }}", wrong.display());
     let agent = secure.cluster.agent(3, "web2", &[&tls, &format!("-retry-join={}", secure.servers[0].ip)]);
     logged(&agent, "no TLS with the server").await;

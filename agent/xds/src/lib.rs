@@ -31,6 +31,6 @@ mod terminating;
 mod tests;
 mod tls;
 
-pub use request::{BadRequest, Decoder, Request, frame};
+pub use request::{Decoder, Request, RequestError, frame};
 pub use resources::Resources;
 pub use session::{Rejection, Session};

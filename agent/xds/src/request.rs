@@ -12,7 +12,7 @@ const REQUEST_MAX: usize = 1 << 20;
 
 /// Why a stream is ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadRequest {
+pub enum RequestError {
     #[error("compressed messages are not supported; turn gRPC compression off")]
     Compressed,
     #[error("a request of {0} bytes is larger than the limit of {REQUEST_MAX}")]
@@ -66,20 +66,20 @@ impl Decoder {
     }
 
     /// The next request, once it is complete.
-    pub fn request(&mut self) -> Result<Option<Request>, BadRequest> {
+    pub fn request(&mut self) -> Result<Option<Request>, RequestError> {
         match self.message::<DeltaDiscoveryRequest>()? {
-            Some(request) if request.type_url.is_empty() => Err(BadRequest::NoType),
+            Some(request) if request.type_url.is_empty() => Err(RequestError::NoType),
             request => Ok(request.map(Request)),
         }
     }
 
-    pub(crate) fn message<M: Message + Default>(&mut self) -> Result<Option<M>, BadRequest> {
+    pub(crate) fn message<M: Message + Default>(&mut self) -> Result<Option<M>, RequestError> {
         let Some(&[compressed, length @ ..]) = self.0.first_chunk::<PREFIX>() else { return Ok(None) };
         let length = u32::from_be_bytes(length) as usize;
         if compressed != 0 {
-            return Err(BadRequest::Compressed);
+            return Err(RequestError::Compressed);
         } else if length > REQUEST_MAX {
-            return Err(BadRequest::TooLarge(length));
+            return Err(RequestError::TooLarge(length));
         } else if self.0.len() < PREFIX + length {
             return Ok(None);
         }
@@ -89,7 +89,7 @@ impl Decoder {
             // Envoy's first request is far larger than the later ones.
             self.0 = BytesMut::new();
         }
-        decoded.map(Some).map_err(|error| BadRequest::Undecodable(error.to_string()))
+        decoded.map(Some).map_err(|error| RequestError::Undecodable(error.to_string()))
     }
 }
 
@@ -107,7 +107,7 @@ pub fn frame(message: &impl Message) -> Bytes {
 mod tests {
     use super::*;
 
-    fn decode(bytes: &[u8]) -> Result<Option<Request>, BadRequest> {
+    fn decode(bytes: &[u8]) -> Result<Option<Request>, RequestError> {
         let mut decoder = Decoder::default();
         decoder.push(bytes);
         decoder.request()
@@ -130,9 +130,9 @@ mod tests {
 
     #[test]
     fn bad_frames_are_refused() {
-        assert_eq!(decode(&[0, 0, 0, 0, 0]), Err(BadRequest::NoType));
-        assert_eq!(decode(&[1, 0, 0, 0, 0]), Err(BadRequest::Compressed));
-        assert_eq!(decode(&[0, 1, 0, 0, 0]), Err(BadRequest::TooLarge(1 << 24)));
-        assert!(matches!(decode(&[0, 0, 0, 0, 1, 0xff]), Err(BadRequest::Undecodable(_))));
+        assert_eq!(decode(&[0, 0, 0, 0, 0]), Err(RequestError::NoType));
+        assert_eq!(decode(&[1, 0, 0, 0, 0]), Err(RequestError::Compressed));
+        assert_eq!(decode(&[0, 1, 0, 0, 0]), Err(RequestError::TooLarge(1 << 24)));
+        assert!(matches!(decode(&[0, 0, 0, 0, 1, 0xff]), Err(RequestError::Undecodable(_))));
     }
 }

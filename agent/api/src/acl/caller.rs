@@ -9,12 +9,12 @@ use uuid::Uuid;
 
 /// Permissions that are cheap to clone and compare, so that equal reads with equal permissions can share one response.
 #[derive(Clone, Debug, Default)]
-pub struct May(
+pub struct Permissions(
     /// With a hash of the permissions; `None`: everything is allowed.
     Option<(Arc<Rights>, u64)>,
 );
 
-impl May {
+impl Permissions {
     /// No permission at all.
     pub(crate) fn nothing() -> Self {
         Rights::new(false, &[]).into()
@@ -30,7 +30,7 @@ impl May {
     }
 }
 
-impl From<Rights> for May {
+impl From<Rights> for Permissions {
     fn from(rights: Rights) -> Self {
         let mut hasher = DefaultHasher::new();
         rights.hash(&mut hasher);
@@ -38,7 +38,7 @@ impl From<Rights> for May {
     }
 }
 
-impl PartialEq for May {
+impl PartialEq for Permissions {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (None, None) => true,
@@ -48,15 +48,15 @@ impl PartialEq for May {
     }
 }
 
-impl Eq for May {}
+impl Eq for Permissions {}
 
-impl Hash for May {
+impl Hash for Permissions {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.as_ref().map(|(_, hash)| hash).hash(state);
     }
 }
 
-impl Authorizer for May {
+impl Authorizer for Permissions {
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
         match &self.0 {
             Some((rights, _)) => rights.allows(access, resource, name),
@@ -67,7 +67,7 @@ impl Authorizer for May {
 
 /// Who makes a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum Principal {
     /// There is no access control.
     Anyone,
     /// A client without a token.
@@ -80,9 +80,9 @@ pub enum Who {
 
 /// The client that makes a request, with its permissions.
 #[derive(Clone, Debug)]
-pub struct Speaker {
-    pub who: Who,
-    pub may: May,
+pub struct Caller {
+    pub who: Principal,
+    pub may: Permissions,
     /// When its token expires, as Unix time in ms.
     pub expires_ms: Option<u64>,
     /// Whether some of its permissions come from roles.
@@ -90,34 +90,37 @@ pub struct Speaker {
 }
 
 /// The caller of every request while ACLs are disabled.
-pub static ANYONE: Speaker = Speaker { who: Who::Anyone, may: May(None), expires_ms: None, by_roles: false };
+pub static ANYONE: Caller =
+    Caller { who: Principal::Anyone, may: Permissions(None), expires_ms: None, by_roles: false };
 
-impl Speaker {
+impl Caller {
     /// The error message for a missing permission, in Consul's words.
     pub fn lacks(&self, right: &Right) -> String {
         let Right { access, resource, name } = right;
         let on = if name.is_empty() { String::new() } else { format!(" on {name:?}") };
         let lacks = format!("lacks permission '{}:{}'{on}", resource.word(), access.word());
         match &self.who {
-            Who::Anonymous => format!(
+            Principal::Anonymous => format!(
                 "Permission denied: anonymous token {lacks}. The anonymous token is used implicitly when a request does \
                  not specify a token."
             ),
-            Who::Anyone => format!("Permission denied: the client {lacks}"),
-            Who::Token(accessor) => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
-            Who::Recovery(node) => format!("Permission denied: token with AccessorID 'agent-recovery:{node}' {lacks}"),
+            Principal::Anyone => format!("Permission denied: the client {lacks}"),
+            Principal::Token(accessor) => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
+            Principal::Recovery(node) => {
+                format!("Permission denied: token with AccessorID 'agent-recovery:{node}' {lacks}")
+            }
         }
     }
 
     /// Whether responses tell this caller that ACLs have filtered them. As in Consul, anonymous callers are not told.
     pub fn hears_of_filters(&self) -> bool {
-        self.who != Who::Anonymous
+        self.who != Principal::Anonymous
     }
 }
 
 /// Why a secret does not resolve to a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
-pub enum Stranger {
+pub enum TokenError {
     #[error("ACL not found")]
     Unknown,
     /// The token is unknown, and ACLs have not been bootstrapped yet.

@@ -1,7 +1,7 @@
 //! Validates bearer tokens with the help of their issuers, and limits what anonymous logins can cause there.
 
 use super::jwks::{FETCH_INTERVAL, FetchError, KeyCache, KeySource};
-use super::jwt::{BadJwt, Claims, Jwt, Trust};
+use super::jwt::{Claims, Jwt, JwtError, JwtValidator};
 use super::kubernetes::{Kubernetes, ReviewError, ServiceAccount};
 use super::method::{Identity, Validator};
 use super::transport::{Endpoint, Transport};
@@ -22,7 +22,7 @@ const REVIEWS_MAX: u32 = 100;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoginError {
     #[error(transparent)]
-    Jwt(#[from] BadJwt),
+    Jwt(#[from] JwtError),
     #[error("error verifying token: cannot fetch the keys of {0}: {1}")]
     Keys(&'static str, FetchError),
     #[error(transparent)]
@@ -84,8 +84,8 @@ impl Issuers {
         })
     }
 
-    /// As [`Trust::claims`], with keys that are fetched if they are old or do not verify the token.
-    pub(crate) async fn claims(&self, trust: &Trust, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
+    /// As [`JwtValidator::claims`], with keys that are fetched if they are old or do not verify the token.
+    pub(crate) async fn claims(&self, trust: &JwtValidator, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
         let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
         let jwt = trust.admit(bearer)?;
         let entry = self.key_sets.get(source, self.transport.now());
@@ -108,7 +108,7 @@ impl Issuers {
             }
             if !is_verified() {
                 let unfetched = cache.failure().map(|failure| LoginError::Keys(source.fields().0, failure));
-                return Err(unfetched.unwrap_or(LoginError::Jwt(BadJwt::Signature)));
+                return Err(unfetched.unwrap_or(LoginError::Jwt(JwtError::Signature)));
             }
         }
         Ok(trust.check(&jwt, unix_s)?)

@@ -51,7 +51,7 @@ const ALGORITHMS: [&str; 10] =
 
 /// Why a configuration is refused. The texts are Consul's.
 #[derive(Debug, thiserror::Error)]
-pub enum BadTrust {
+pub enum JwtConfigError {
     #[error("error decoding config: {count} error(s) decoding:\n\n{lines}", count = .0.len(), lines = lines(.0))]
     Undecoded(Vec<String>),
     #[error("error decoding config: {0}")]
@@ -80,7 +80,7 @@ fn lines(problems: &[String]) -> String {
 
 /// Why a JWT is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadJwt {
+pub enum JwtError {
     #[error("missing jwt")]
     Missing,
     #[error("error parsing token: {0}")]
@@ -116,21 +116,21 @@ pub(super) struct Jwt<'a> {
 }
 
 impl<'a> Jwt<'a> {
-    pub(super) fn parse(token: &'a str) -> Result<Self, BadJwt> {
+    pub(super) fn parse(token: &'a str) -> Result<Self, JwtError> {
         if token.is_empty() {
-            return Err(BadJwt::Missing);
+            return Err(JwtError::Missing);
         }
         if token.len() > TOKEN_MAX {
-            return Err(BadJwt::Syntax("it is longer than 64 KiB"));
+            return Err(JwtError::Syntax("it is longer than 64 KiB"));
         }
         let parts: Vec<&str> = token.split('.').collect();
         let [head, payload, signature] = parts[..] else {
-            return Err(BadJwt::Syntax("it must have three parts"));
+            return Err(JwtError::Syntax("it must have three parts"));
         };
         let header = decode_json(head)?;
         // No extension is implemented, so every critical one is unknown (RFC 7515 §4.1.11).
         if header.get("crit").is_some() {
-            return Err(BadJwt::Syntax("its header names a critical extension (crit) that is not supported"));
+            return Err(JwtError::Syntax("its header names a critical extension (crit) that is not supported"));
         }
         let text = |name: &str| header[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
         let signed = Signed {
@@ -147,17 +147,17 @@ impl<'a> Jwt<'a> {
     }
 }
 
-fn decode(part: &str) -> Result<Vec<u8>, BadJwt> {
-    URL_SAFE_NO_PAD.decode(part).or(Err(BadJwt::Syntax("a part is not in base64")))
+fn decode(part: &str) -> Result<Vec<u8>, JwtError> {
+    URL_SAFE_NO_PAD.decode(part).or(Err(JwtError::Syntax("a part is not in base64")))
 }
 
-fn decode_json(part: &str) -> Result<Value, BadJwt> {
-    serde_json::from_slice(&decode(part)?).or(Err(BadJwt::Syntax("a part is not JSON")))
+fn decode_json(part: &str) -> Result<Value, JwtError> {
+    serde_json::from_slice(&decode(part)?).or(Err(JwtError::Syntax("a part is not JSON")))
 }
 
 /// Validates JWTs by the configuration of an auth method.
 #[derive(Debug)]
-pub struct Trust {
+pub struct JwtValidator {
     /// Empty if they come from `source`.
     keys: KeySet,
     source: Option<KeySource>,
@@ -175,18 +175,18 @@ pub struct Trust {
     lists: BTreeMap<String, String>,
 }
 
-impl Trust {
+impl JwtValidator {
     /// Reads the `Config` of an auth method that lists its keys.
-    pub fn read(config: &Value) -> Result<Self, BadTrust> {
+    pub fn read(config: &Value) -> Result<Self, JwtConfigError> {
         let trust = Self::parse(config)?;
         match &trust.source {
-            Some(source) => Err(BadTrust::Fetched(source.fields().0)),
+            Some(source) => Err(JwtConfigError::Fetched(source.fields().0)),
             None => Ok(trust),
         }
     }
 
     /// As [`Self::read`], but the keys may be at a URL. [`super::Issuers`] then validates the tokens.
-    pub(crate) fn parse(config: &Value) -> Result<Self, BadTrust> {
+    pub(crate) fn parse(config: &Value) -> Result<Self, JwtConfigError> {
         let object = Object::of(config)?;
         check_fields(&object)?;
         // As in Consul, one text stands for a list.
@@ -196,10 +196,10 @@ impl Trust {
         };
         let keys = texts("JWTValidationPubKeys")?;
         let source = key_source(&object, !keys.is_empty())?;
-        let keys = KeySet::from_pem(&keys).map_err(BadTrust::Key)?;
+        let keys = KeySet::from_pem(&keys).map_err(JwtConfigError::Key)?;
         let algorithms = texts("JWTSupportedAlgs")?;
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
-            return Err(BadTrust::Algorithm(unknown.clone()));
+            return Err(JwtConfigError::Algorithm(unknown.clone()));
         }
         let seconds = |name| Ok::<_, BadField>(object.integer(name)?.unwrap_or_default() / 1_000_000_000);
         let leeway = |span: i64, default| if span == 0 { default } else { span.max(0) };
@@ -240,20 +240,20 @@ impl Trust {
     }
 
     /// Validates a token at this time, and returns its mapped claims.
-    pub fn claims(&self, token: &str, unix_s: u64) -> Result<Claims, BadJwt> {
+    pub fn claims(&self, token: &str, unix_s: u64) -> Result<Claims, JwtError> {
         let jwt = self.admit(token)?;
         if !jwt.is_signed_by(&self.keys) {
-            return Err(BadJwt::Signature);
+            return Err(JwtError::Signature);
         }
         self.check(&jwt, unix_s)
     }
 
     /// Parses a token, and checks what needs no key.
-    pub(super) fn admit<'a>(&self, token: &'a str) -> Result<Jwt<'a>, BadJwt> {
+    pub(super) fn admit<'a>(&self, token: &'a str) -> Result<Jwt<'a>, JwtError> {
         let jwt = Jwt::parse(token)?;
         let algorithm = &jwt.signed.algorithm;
         let allowed = self.algorithms.is_empty() || self.algorithms.contains(algorithm);
-        if allowed && ALGORITHMS.contains(&algorithm.as_str()) { Ok(jwt) } else { Err(BadJwt::Signature) }
+        if allowed && ALGORITHMS.contains(&algorithm.as_str()) { Ok(jwt) } else { Err(JwtError::Signature) }
     }
 
     /// The issuer, if its keys are found by OpenID discovery.
@@ -265,7 +265,7 @@ impl Trust {
     }
 
     /// Checks the claims of a token whose signature has been verified.
-    pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, BadJwt> {
+    pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, JwtError> {
         let claims = decode_json(jwt.payload)?;
         let bound = Some(self.issuer.as_str()).filter(|issuer| !issuer.is_empty());
         // Google's ID tokens may name it without the scheme.
@@ -273,16 +273,16 @@ impl Trust {
             .provider()
             .filter(|url| *url != "https://accounts.google.com" || claims["iss"] != "accounts.google.com");
         if [bound, provider].into_iter().flatten().any(|issuer| claims["iss"] != issuer) {
-            return Err(BadJwt::Claims("validation failed, invalid issuer claim (iss)"));
+            return Err(JwtError::Claims("validation failed, invalid issuer claim (iss)"));
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;
         self.check_audience(&claims)?;
         self.map_claims(&claims)
     }
 
-    fn check_time(&self, claims: &Value, now: i64) -> Result<(), BadJwt> {
+    fn check_time(&self, claims: &Value, now: i64) -> Result<(), JwtError> {
         if ["iat", "nbf", "exp"].iter().any(|name| claims.get(name).is_some_and(|time| !time.is_number())) {
-            return Err(BadJwt::Claims("iat, nbf and exp must be numbers of seconds"));
+            return Err(JwtError::Claims("iat, nbf and exp must be numbers of seconds"));
         }
         #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64).filter(|seconds| *seconds != 0);
@@ -292,43 +292,43 @@ impl Trust {
         let begun = issued.max(not_before);
         let expires = match (expires, begun) {
             (Some(expires), _) => expires,
-            (None, _) if self.provider().is_some() => return Err(BadJwt::Claims("an ID token must expire (exp)")),
+            (None, _) if self.provider().is_some() => return Err(JwtError::Claims("an ID token must expire (exp)")),
             (None, Some(begun)) => begun.saturating_add(self.expiration_leeway),
-            (None, None) => return Err(BadJwt::Timeless),
+            (None, None) => return Err(JwtError::Timeless),
         };
         let not_before = not_before.or(issued).unwrap_or_else(|| expires.saturating_sub(self.not_before_leeway));
         if now.saturating_add(self.skew) < not_before {
-            return Err(BadJwt::Claims("validation failed, token not valid yet (nbf)"));
+            return Err(JwtError::Claims("validation failed, token not valid yet (nbf)"));
         }
         if now.saturating_sub(self.skew) > expires {
-            return Err(BadJwt::Claims("validation failed, token is expired (exp)"));
+            return Err(JwtError::Claims("validation failed, token is expired (exp)"));
         }
         if issued.is_some_and(|issued| now.saturating_add(self.skew) < issued) {
-            return Err(BadJwt::Claims("validation failed, token issued in the future (iat)"));
+            return Err(JwtError::Claims("validation failed, token issued in the future (iat)"));
         }
         Ok(())
     }
 
-    fn check_audience(&self, claims: &Value) -> Result<(), BadJwt> {
+    fn check_audience(&self, claims: &Value) -> Result<(), JwtError> {
         let audiences: Option<Vec<&str>> = match &claims["aud"] {
             Value::Null => Some(Vec::new()),
             Value::Array(list) => list.iter().map(Value::as_str).collect(),
             one => one.as_str().map(|one| vec![one]),
         };
-        let audiences = audiences.ok_or(BadJwt::Claims("aud must be a string or a list of strings"))?;
+        let audiences = audiences.ok_or(JwtError::Claims("aud must be a string or a list of strings"))?;
         // Every ID token has an audience, and Consul accepts any unless some are bound.
         if self.audiences.is_empty() && !audiences.is_empty() && self.provider().is_none() {
-            return Err(BadJwt::Claims("audience claim found in JWT but no audiences are bound"));
+            return Err(JwtError::Claims("audience claim found in JWT but no audiences are bound"));
         }
         if !self.audiences.is_empty() && !self.audiences.iter().any(|bound| audiences.contains(&bound.as_str())) {
-            return Err(BadJwt::Claims("aud claim does not match any bound audience"));
+            return Err(JwtError::Claims("aud claim does not match any bound audience"));
         }
         Ok(())
     }
 
     /// The claims that the auth method names, by those names. One that cannot be converted is an error: left out, it
     /// would pass a negative selector.
-    fn map_claims(&self, claims: &Value) -> Result<Claims, BadJwt> {
+    fn map_claims(&self, claims: &Value) -> Result<Claims, JwtError> {
         let claim = |path: &str| {
             let found = if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
             found.filter(|value| !value.is_null())
@@ -342,13 +342,13 @@ impl Trust {
         let mut named = Claims::default();
         for (path, name) in &self.values {
             let Some(value) = claim(path) else { continue };
-            named.values.insert(name.clone(), text(value).ok_or_else(|| BadJwt::Value(path.clone()))?);
+            named.values.insert(name.clone(), text(value).ok_or_else(|| JwtError::Value(path.clone()))?);
         }
         for (path, name) in &self.lists {
             let Some(value) = claim(path) else { continue };
             let items = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             let texts = items.iter().filter(|item| *item != "").map(text).collect::<Option<_>>();
-            named.lists.insert(name.clone(), texts.ok_or_else(|| BadJwt::List(path.clone()))?);
+            named.lists.insert(name.clone(), texts.ok_or_else(|| JwtError::List(path.clone()))?);
         }
         Ok(named)
     }
@@ -399,7 +399,7 @@ impl Signer {
 }
 
 /// Rejects unknown fields, and strings in numeric fields.
-fn check_fields(object: &Object<'_>) -> Result<(), BadTrust> {
+fn check_fields(object: &Object<'_>) -> Result<(), JwtConfigError> {
     let known = |name: &str| FIELDS.iter().find(|(field, _)| field.eq_ignore_ascii_case(name));
     let mut problems: Vec<String> = object
         .iter()
@@ -412,22 +412,22 @@ fn check_fields(object: &Object<'_>) -> Result<(), BadTrust> {
         })
         .collect();
     problems.sort();
-    if problems.is_empty() { Ok(()) } else { Err(BadTrust::Undecoded(problems)) }
+    if problems.is_empty() { Ok(()) } else { Err(JwtConfigError::Undecoded(problems)) }
 }
 
 /// Names by claim. No two claims may have one name.
-fn mappings(object: &Object<'_>, field: &'static str) -> Result<BTreeMap<String, String>, BadTrust> {
+fn mappings(object: &Object<'_>, field: &'static str) -> Result<BTreeMap<String, String>, JwtConfigError> {
     let mappings = object.string_map(field)?;
     let mut names: Vec<&String> = mappings.values().collect();
     names.sort();
     match names.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(pair) => Err(BadTrust::Twice(field, pair[0].clone())),
+        Some(pair) => Err(JwtConfigError::Twice(field, pair[0].clone())),
         None => Ok(mappings),
     }
 }
 
 /// Where the keys are fetched; `None` if the configuration lists them.
-fn key_source(object: &Object<'_>, has_keys: bool) -> Result<Option<KeySource>, BadTrust> {
+fn key_source(object: &Object<'_>, has_keys: bool) -> Result<Option<KeySource>, JwtConfigError> {
     let source = match (has_keys, object.string("JWKSURL")?, object.string("OIDCDiscoveryURL")?) {
         (true, jwks, discovery) if jwks.is_empty() && discovery.is_empty() => return Ok(None),
         (false, url, discovery) if !url.is_empty() && discovery.is_empty() => {
@@ -436,13 +436,13 @@ fn key_source(object: &Object<'_>, has_keys: bool) -> Result<Option<KeySource>, 
         (false, jwks, url) if jwks.is_empty() && !url.is_empty() => {
             KeySource::Discovery(Endpoint { url, ca: object.string("OIDCDiscoveryCACert")? })
         }
-        _ => return Err(BadTrust::Source),
+        _ => return Err(JwtConfigError::Source),
     };
     let (url_field, ca_field) = source.fields();
     if !source.endpoint().has_valid_ca() {
-        return Err(BadTrust::Ca(ca_field));
+        return Err(JwtConfigError::Ca(ca_field));
     }
-    if source.endpoint().is_http() { Ok(Some(source)) } else { Err(BadTrust::Url(url_field)) }
+    if source.endpoint().is_http() { Ok(Some(source)) } else { Err(JwtConfigError::Url(url_field)) }
 }
 
 #[cfg(test)]
@@ -477,11 +477,11 @@ mod tests {
         let signer = Signer::read(&Signer::new().expect("randomness").pem()).expect("its own key");
         let config = |key: String| serde_json::json!({"JWTValidationPubKeys": [key], "ClaimMappings": {"sub": "node"}});
         let token = signer.sign(&serde_json::json!({"sub": "web", "iat": 100, "exp": 1000})).expect("signed");
-        let trust = Trust::read(&config(signer.public_pem())).expect("a key");
+        let trust = JwtValidator::read(&config(signer.public_pem())).expect("a key");
         assert_eq!(trust.claims(&token, 500).map(|claims| claims.values["node"].clone()), Ok("web".to_owned()));
         assert!(trust.claims(&token, 5000).is_err(), "expired");
-        let other = Trust::read(&config(Signer::new().expect("randomness").public_pem())).expect("a key");
-        assert_eq!(other.claims(&token, 500), Err(BadJwt::Signature));
+        let other = JwtValidator::read(&config(Signer::new().expect("randomness").public_pem())).expect("a key");
+        assert_eq!(other.claims(&token, 500), Err(JwtError::Signature));
     }
 
     #[test]
@@ -490,7 +490,7 @@ mod tests {
         let config = json!({"JWTValidationPubKeys": [pem], "BoundAudiences": ["lictor"], "BoundIssuer": "lab",
             "ClaimMappings": {"name": "name", "/deep/unit": "unit", "level": "level", "none": "none"},
             "ListClaimMappings": {"groups": "groups"}});
-        let trust = Trust::read(&config).expect("sound");
+        let trust = JwtValidator::read(&config).expect("sound");
         let claims = json!({"iss": "lab", "aud": ["lictor"], "iat": NOW, "name": "web", "deep": {"unit": "u7"},
             "level": 3, "groups": ["dev", "ops"]});
         let found = trust.claims(&signed(&key, "ES256", &claims), NOW).expect("believed");
@@ -529,7 +529,7 @@ mod tests {
         let critical = format!("{}.e30.", URL_SAFE_NO_PAD.encode(r#"{"alg":"ES256","crit":["x"],"x":1}"#));
         assert!(trust.claims(&critical, NOW).expect_err("refused").to_string().contains("(crit)"));
         let (error, _) = signer();
-        assert_eq!(trust.claims(&signed(&error, "ES256", &claims), NOW), Err(BadJwt::Signature));
+        assert_eq!(trust.claims(&signed(&error, "ES256", &claims), NOW), Err(JwtError::Signature));
         for damaged in ["", "a", "a.b", "a.b.c.d", "!.!.!", "e30.e30."] {
             assert!(trust.claims(damaged, NOW).is_err(), "{damaged}");
         }
@@ -538,12 +538,12 @@ mod tests {
     #[test]
     fn a_mapped_claim_is_converted_or_refused() {
         let config = json!({"JWTValidationPubKeys": [signer().1], "ClaimMappings": {"v": "v"}, "ListClaimMappings": {"/l": "l"}});
-        let trust = Trust::read(&config).expect("sound");
+        let trust = JwtValidator::read(&config).expect("sound");
         for value in [json!(["test"]), json!([]), json!({"a": "test"})] {
-            assert_eq!(trust.map_claims(&json!({"v": value})), Err(BadJwt::Value("v".to_owned())));
+            assert_eq!(trust.map_claims(&json!({"v": value})), Err(JwtError::Value("v".to_owned())));
         }
         for list in [json!(["a", ["test"]]), json!([{}]), json!([null]), json!({"a": "test"})] {
-            assert_eq!(trust.map_claims(&json!({"l": list})), Err(BadJwt::List("/l".to_owned())));
+            assert_eq!(trust.map_claims(&json!({"l": list})), Err(JwtError::List("/l".to_owned())));
         }
         for (list, expected) in [(json!(""), &[][..]), (json!("a"), &["a"]), (json!(["", 1, true]), &["1", "true"])] {
             assert_eq!(trust.map_claims(&json!({"l": list})).expect("converted").lists["l"], expected);
@@ -554,7 +554,7 @@ mod tests {
     #[test]
     fn whom_to_trust_must_be_plain() {
         let (_, pem) = signer();
-        let refused = |config: Value| Trust::read(&config).map(drop).expect_err("refused").to_string();
+        let refused = |config: Value| JwtValidator::read(&config).map(drop).expect_err("refused").to_string();
         for (config, text) in [
             (json!({}), "exactly one of"),
             (json!({"JWTValidationPubKeys": [pem], "JWKSURL": "http://x"}), "exactly one of"),

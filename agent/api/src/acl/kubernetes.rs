@@ -1,6 +1,6 @@
 //! The `kubernetes` auth method: the API server validates service account tokens (TokenReview).
 
-use super::jwt::{BadJwt, Jwt};
+use super::jwt::{Jwt, JwtError};
 use super::transport::{Endpoint, Request, RequestError, Transport, fetch_json};
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::model::Secret;
@@ -27,7 +27,7 @@ pub enum KubernetesConfigError {
     #[error("error parsing kubernetes ca cert: Config.CACert holds no certificate in PEM")]
     Certificate,
     #[error("Config.ServiceAccountJWT is not a valid JWT: {0}")]
-    Jwt(BadJwt),
+    Jwt(JwtError),
 }
 
 /// Why a bearer token is not accepted.

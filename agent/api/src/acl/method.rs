@@ -1,6 +1,6 @@
 //! The types of auth methods, and the identities that their logins prove.
 
-use super::jwt::{BadTrust, Claims, Trust};
+use super::jwt::{Claims, JwtConfigError, JwtValidator};
 use super::kubernetes::{Kubernetes, KubernetesConfigError, ServiceAccount};
 use lictor_catalog::model::AuthMethod;
 use serde::Serialize;
@@ -8,13 +8,13 @@ use serde_json::Value;
 
 /// Why an auth method cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum BadMethod {
+pub enum AuthMethodError {
     #[error("Type should be one of: [aws-iam jwt kubernetes]")]
     Type,
     #[error("the type \"aws-iam\" is not supported by lictor: use jwt or kubernetes")]
     AwsIam,
     #[error(transparent)]
-    Jwt(#[from] BadTrust),
+    Jwt(#[from] JwtConfigError),
     #[error(transparent)]
     Kubernetes(#[from] KubernetesConfigError),
 }
@@ -22,29 +22,29 @@ pub enum BadMethod {
 /// Checks that lictor can use an auth method of this type and `Config`. Its URLs are not contacted.
 ///
 /// # Errors
-/// [`BadMethod`], which quotes no secret.
-pub fn check_method(kind: &str, config: &Value) -> Result<(), BadMethod> {
+/// [`AuthMethodError`], which quotes no secret.
+pub fn check_method(kind: &str, config: &Value) -> Result<(), AuthMethodError> {
     Validator::new(kind, config).map(drop)
 }
 
 /// How an auth method validates bearer tokens.
 #[derive(Debug)]
 pub(crate) enum Validator {
-    Jwt(Box<Trust>),
+    Jwt(Box<JwtValidator>),
     Kubernetes(Kubernetes),
 }
 
 impl Validator {
-    pub(crate) fn new(kind: &str, config: &Value) -> Result<Self, BadMethod> {
+    pub(crate) fn new(kind: &str, config: &Value) -> Result<Self, AuthMethodError> {
         match kind {
-            "jwt" => Ok(Self::Jwt(Box::new(Trust::parse(config)?))),
+            "jwt" => Ok(Self::Jwt(Box::new(JwtValidator::parse(config)?))),
             "kubernetes" => Ok(Self::Kubernetes(Kubernetes::parse(config)?)),
-            "aws-iam" => Err(BadMethod::AwsIam),
-            _ => Err(BadMethod::Type),
+            "aws-iam" => Err(AuthMethodError::AwsIam),
+            _ => Err(AuthMethodError::Type),
         }
     }
 
-    pub(crate) fn of(method: &AuthMethod) -> Result<Self, BadMethod> {
+    pub(crate) fn of(method: &AuthMethod) -> Result<Self, AuthMethodError> {
         Self::new(&method.kind, &serde_json::from_str(&method.config).unwrap_or_default())
     }
 

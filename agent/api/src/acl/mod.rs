@@ -1,4 +1,4 @@
-//! Access control on this agent: the caller of a request and its permissions ([`Speaker`]), the agent's own tokens, the
+//! Access control on this agent: the caller of a request and its permissions ([`Caller`]), the agent's own tokens, the
 //! syntax of rules, and logins through auth methods.
 //!
 //! Tokens, policies and roles are in the catalog (`catalog/src/acl/mod.rs`). Servers authorize from their own view. A
@@ -17,13 +17,13 @@ mod resolver;
 pub mod rules;
 pub mod transport;
 
-pub use caller::{ANYONE, May, Speaker, Stranger, Who};
+pub use caller::{ANYONE, Caller, Permissions, Principal, TokenError};
 pub use issuers::Issuers;
 pub(crate) use issuers::LoginError;
 pub use jwks::KeySource;
 pub use kubernetes::KubernetesConfigError;
-pub use method::{BadMethod, check_method};
+pub use method::{AuthMethodError, check_method};
 pub(crate) use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};
-pub use outcome::{draw, refusal, unknown};
-pub use resolver::{Identified, Speakers, digest};
+pub use outcome::{denied_outcome, generate_ids, token_error_outcome};
+pub use resolver::{ResolvedToken, TokenResolver, digest};

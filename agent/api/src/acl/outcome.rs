@@ -1,6 +1,6 @@
 //! The outcomes of denied commands, and the ids and secrets that the proposer adds to ACL commands.
 
-use super::{Speaker, Stranger, digest};
+use super::{Caller, TokenError, digest};
 use lictor_catalog::acl::{Denied, Right};
 use lictor_catalog::model::{AclPolicy, AclRole, BindingRule, Secret, Token};
 use lictor_catalog::{AclCommand, AclRow, Outcome, Refusal, TxnFailure, TxnFault};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// The outcome of a command that the caller may not execute.
-pub fn refusal(refused: Denied, caller: &Speaker) -> Outcome {
+pub fn denied_outcome(refused: Denied, caller: &Caller) -> Outcome {
     let denied = |right: &Right| Refusal::Denied { why: caller.lacks(right), rule: right.rule().to_string() };
     match refused {
         Denied::Lacks(right) => Outcome::Refused(denied(&right)),
@@ -25,12 +25,12 @@ pub fn refusal(refused: Denied, caller: &Speaker) -> Outcome {
 }
 
 /// The outcome of a command whose caller has no valid token.
-pub fn unknown(error: Stranger) -> Outcome {
+pub fn token_error_outcome(error: TokenError) -> Outcome {
     Outcome::Refused(Refusal::Denied { why: error.to_string(), rule: String::new() })
 }
 
 /// Generates the ids and secrets that a new row lacks. `next` must return values that cannot be guessed.
-pub fn draw(command: &mut AclCommand, next: impl Fn() -> Uuid) {
+pub fn generate_ids(command: &mut AclCommand, next: impl Fn() -> Uuid) {
     let row = match command {
         AclCommand::Bootstrap { token, .. } => return generate_token_ids(token, next),
         AclCommand::Create(row) => row,

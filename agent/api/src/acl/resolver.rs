@@ -1,7 +1,7 @@
 //! Resolves a secret to a caller: from the catalog's tokens, from cached responses of servers, or as the agent's
 //! recovery token.
 
-use super::caller::{ANYONE, May, Speaker, Stranger, Who};
+use super::caller::{ANYONE, Caller, Permissions, Principal, TokenError};
 use lictor_base::time::{Instant, median};
 use lictor_catalog::Index;
 use lictor_catalog::acl::{Level, Resource, Rights, Rule};
@@ -28,7 +28,7 @@ pub fn digest(secret: &str) -> [u8; 32] {
 
 /// A token as a server has resolved it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identified {
+pub struct ResolvedToken {
     /// `None` for the anonymous token.
     pub accessor: Option<Uuid>,
     pub rights: Rights,
@@ -47,16 +47,16 @@ struct TokenCache {
     /// The same for all tokens at once: the time of a restore, or the latest time that was evicted from `deleted`.
     revoked: Instant,
     /// By secret; on a client agent with the time at which a leader last confirmed each.
-    callers: HashMap<String, (Arc<Speaker>, Instant)>,
+    callers: HashMap<String, (Arc<Caller>, Instant)>,
 }
 
 impl TokenCache {
     fn insert(
         &mut self,
         secret: &str,
-        response: Result<Identified, Stranger>,
+        response: Result<ResolvedToken, TokenError>,
         confirmed: Instant,
-    ) -> Result<Arc<Speaker>, Stranger> {
+    ) -> Result<Arc<Caller>, TokenError> {
         match response {
             Ok(token) => {
                 if self.callers.len() >= CACHED_MAX {
@@ -64,7 +64,7 @@ impl TokenCache {
                     let middle = median(self.callers.values().map(|(_, at)| *at));
                     self.callers.retain(|_, (_, at)| *at > middle);
                 }
-                let caller = Arc::new(Speaker::from(token));
+                let caller = Arc::new(Caller::from(token));
                 self.callers.insert(secret.to_owned(), (Arc::clone(&caller), confirmed));
                 Ok(caller)
             }
@@ -82,11 +82,11 @@ impl TokenCache {
 
 /// Resolves and caches tokens, and holds the agent's own.
 #[derive(Debug)]
-pub struct Speakers {
+pub struct TokenResolver {
     config: AclConfig,
     datacenter: String,
     node: NodeName,
-    anyone: Arc<Speaker>,
+    anyone: Arc<Caller>,
     tokens: RwLock<AgentTokens>,
     /// The agent's tokens as last configured, without changes made through the API.
     configured: RwLock<AgentTokens>,
@@ -101,7 +101,7 @@ fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
     lock.write().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Speakers {
+impl TokenResolver {
     pub fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
         Self {
             tokens: RwLock::new(config.tokens.clone()),
@@ -173,44 +173,44 @@ impl Speakers {
     }
 
     /// A caller with all permissions, for when ACLs are disabled or do not apply.
-    pub fn anyone(&self) -> Arc<Speaker> {
+    pub fn anyone(&self) -> Arc<Caller> {
         Arc::clone(&self.anyone)
     }
 
     /// Resolves a secret if that needs no catalog: ACLs are disabled, the secret is invalid, or it is the recovery
     /// token.
-    pub fn without_catalog(&self, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+    pub fn without_catalog(&self, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
         if !self.config.enabled {
             return Ok(Some(self.anyone()));
         }
         if matches!(secret, "allow" | "deny" | "manage") {
-            return Err(Stranger::Reserved);
+            return Err(TokenError::Reserved);
         }
         if secret.len() > SECRET_MAX {
-            return Err(Stranger::Unknown);
+            return Err(TokenError::Unknown);
         }
         let recovery = read(&self.tokens).recovery.clone();
         if recovery.reveal().is_empty() || digest(recovery.reveal()) != digest(secret) {
             return Ok(None);
         }
         let rules = [Rule::exact(Resource::Agent, &self.node, Level::Write), Rule::every(Resource::Node, Level::Read)];
-        let who = Who::Recovery(self.node.clone());
-        let permissions = May::from(Rights::new(false, &rules));
-        Ok(Some(Arc::new(Speaker { who, may: permissions, expires_ms: None, by_roles: false })))
+        let who = Principal::Recovery(self.node.clone());
+        let permissions = Permissions::from(Rights::new(false, &rules));
+        Ok(Some(Arc::new(Caller { who, may: permissions, expires_ms: None, by_roles: false })))
     }
 
     /// Resolves a secret from a server's ACL tables, through the cache.
-    pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Speaker>, Stranger> {
-        let is_valid = |caller: &Speaker| caller.expires_ms.is_none_or(|end| now_ms < end);
+    pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Caller>, TokenError> {
+        let is_valid = |caller: &Caller| caller.expires_ms.is_none_or(|end| now_ms < end);
         {
             let cache = read(&self.cache);
             if cache.tables.shares_grants_with(acl)
                 && let Some((caller, _)) = cache.callers.get(secret)
             {
-                return if is_valid(caller) { Ok(Arc::clone(caller)) } else { Err(Stranger::Unknown) };
+                return if is_valid(caller) { Ok(Arc::clone(caller)) } else { Err(TokenError::Unknown) };
             }
         }
-        let caller = Arc::new(Speaker::from(self.look_up(acl, secret, now_ms)?));
+        let caller = Arc::new(Caller::from(self.look_up(acl, secret, now_ms)?));
         let mut cache = write(&self.cache);
         if !cache.tables.shares_grants_with(acl) || cache.callers.len() >= CACHED_MAX {
             *cache = TokenCache { tables: acl.clone(), ..TokenCache::default() };
@@ -220,7 +220,7 @@ impl Speakers {
     }
 
     /// Resolves a secret from the ACL tables without the cache, in the form that is sent to client agents.
-    pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Identified, Stranger> {
+    pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<ResolvedToken, TokenError> {
         let anonymous = secret.is_empty();
         let none = Grants::default();
         let token = if anonymous { acl.token(Token::ANONYMOUS) } else { acl.token_by(&digest(secret)) };
@@ -229,10 +229,10 @@ impl Speakers {
             Some(token) => &token.grants,
             // Until the first leader has created the anonymous token, it has no grants.
             None if anonymous => &none,
-            None if acl.bootstrapped() == Index(0) => return Err(Stranger::Unfounded),
-            None => return Err(Stranger::Unknown),
+            None if acl.bootstrapped() == Index(0) => return Err(TokenError::Unfounded),
+            None => return Err(TokenError::Unknown),
         };
-        Ok(Identified {
+        Ok(ResolvedToken {
             accessor: token.map(|token| token.accessor).filter(|accessor| *accessor != Token::ANONYMOUS),
             rights: acl.rights(grants, &self.datacenter, self.config.open),
             expires_ms: token.and_then(|token| token.expires_ms),
@@ -241,7 +241,7 @@ impl Speakers {
     }
 
     /// The cached caller for a secret, and whether it is still fresh enough to use without a server.
-    pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Speaker>, bool)> {
+    pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Caller>, bool)> {
         let (caller, at) = read(&self.cache).callers.get(secret).cloned()?;
         let AclConfig { ttl, role_ttl, .. } = self.config;
         let ttl = if caller.by_roles { ttl.min(role_ttl) } else { ttl };
@@ -257,13 +257,13 @@ impl Speakers {
     /// Caches a server's response about a token. An unknown token is looked up again with each request.
     ///
     /// # Errors
-    /// The server's [`Stranger`].
+    /// The server's [`TokenError`].
     pub fn learn(
         &self,
         secret: &str,
-        response: Result<Identified, Stranger>,
+        response: Result<ResolvedToken, TokenError>,
         now: Instant,
-    ) -> Result<Arc<Speaker>, Stranger> {
+    ) -> Result<Arc<Caller>, TokenError> {
         write(&self.cache).insert(secret, response, now)
     }
 
@@ -272,11 +272,11 @@ impl Speakers {
     pub(crate) fn admit(
         &self,
         secret: &str,
-        response: Result<Identified, Stranger>,
+        response: Result<ResolvedToken, TokenError>,
         requested: Instant,
         age: Duration,
         now_ms: u64,
-    ) -> Option<Result<Arc<Speaker>, Stranger>> {
+    ) -> Option<Result<Arc<Caller>, TokenError>> {
         let mut cache = write(&self.cache);
         let confirmed = requested - age;
         let cached = cache.callers.get(secret).cloned();
@@ -288,7 +288,7 @@ impl Speakers {
             _ if age.is_zero() => response.map(|token| Arc::new(token.into())),
             Some((caller, _)) if caller.expires_ms.is_none_or(|end| now_ms < end) => Ok(caller),
             // It may be a token that is known to be gone.
-            _ => Err(Stranger::Unknown),
+            _ => Err(TokenError::Unknown),
         };
         (caller.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(caller)
     }
@@ -309,11 +309,11 @@ impl Speakers {
 
     /// The caller that `down_policy` assumes while no server is reachable. `last` is the cached caller, if any. An
     /// expired token gets no permissions under any policy.
-    pub fn without_servers(&self, secret: &str, last: Option<Arc<Speaker>>, now_ms: u64) -> Arc<Speaker> {
+    pub fn without_servers(&self, secret: &str, last: Option<Arc<Caller>>, now_ms: u64) -> Arc<Caller> {
         let by_default = |open| {
-            let who = if secret.is_empty() { Who::Anonymous } else { Who::Token(Uuid::nil()) };
-            let permissions = May::from(Rights::new(open, &[]));
-            Arc::new(Speaker { who, may: permissions, expires_ms: None, by_roles: false })
+            let who = if secret.is_empty() { Principal::Anonymous } else { Principal::Token(Uuid::nil()) };
+            let permissions = Permissions::from(Rights::new(open, &[]));
+            Arc::new(Caller { who, may: permissions, expires_ms: None, by_roles: false })
         };
         let has_expired = last.as_ref().is_some_and(|last| last.expires_ms.is_some_and(|end| end <= now_ms));
         match self.config.down {
@@ -325,10 +325,10 @@ impl Speakers {
     }
 }
 
-impl From<Identified> for Speaker {
-    fn from(token: Identified) -> Self {
-        let Identified { accessor, rights, expires_ms, by_roles } = token;
-        Self { who: accessor.map_or(Who::Anonymous, Who::Token), may: rights.into(), expires_ms, by_roles }
+impl From<ResolvedToken> for Caller {
+    fn from(token: ResolvedToken) -> Self {
+        let ResolvedToken { accessor, rights, expires_ms, by_roles } = token;
+        Self { who: accessor.map_or(Principal::Anonymous, Principal::Token), may: rights.into(), expires_ms, by_roles }
     }
 }
 
@@ -337,9 +337,10 @@ mod tests {
     use super::*;
 
     /// Whether the token is accepted after a response at `second`; `None` if `down_policy` decides.
-    fn admit(cache: &Speakers, exists: bool, second: u64, age: u64) -> Option<bool> {
-        let token = Identified { accessor: None, rights: Rights::new(false, &[]), expires_ms: None, by_roles: false };
-        let response = exists.then_some(token).ok_or(Stranger::Unknown);
+    fn admit(cache: &TokenResolver, exists: bool, second: u64, age: u64) -> Option<bool> {
+        let token =
+            ResolvedToken { accessor: None, rights: Rights::new(false, &[]), expires_ms: None, by_roles: false };
+        let response = exists.then_some(token).ok_or(TokenError::Unknown);
         cache.admit("secret", response, at(second), Duration::from_secs(age), 0).map(|caller| caller.is_ok())
     }
 
@@ -347,9 +348,9 @@ mod tests {
         Instant(0) + Duration::from_secs(second)
     }
 
-    fn cache(down: DownPolicy) -> Speakers {
+    fn cache(down: DownPolicy) -> TokenResolver {
         let config = AclConfig { enabled: true, down, ttl: Duration::from_secs(30), ..AclConfig::default() };
-        Speakers::new(&config, "dc1", &"node".into())
+        TokenResolver::new(&config, "dc1", &"node".into())
     }
 
     #[test]

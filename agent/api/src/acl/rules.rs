@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 /// Why a text is not a valid policy. The messages are Consul's wherever clients may match on them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadRules {
+pub enum RulesError {
     #[error("Failed to parse ACL rules: {0}")]
     Syntax(String),
     #[error("Failed to parse ACL rules: there are no rules about {0:?}; known are {known}", known = known())]
@@ -37,8 +37,8 @@ fn known() -> String {
 /// Reads the rules of a policy, as [`Rules::parse`] does.
 ///
 /// # Errors
-/// [`BadRules`], at the first mistake.
-pub fn parse(text: &str) -> Result<Vec<Rule>, BadRules> {
+/// [`RulesError`], at the first mistake.
+pub fn parse(text: &str) -> Result<Vec<Rule>, RulesError> {
     Rules::parse(text).map(|parsed| parsed.rules)
 }
 
@@ -63,14 +63,14 @@ pub enum Ignored {
 
 impl Rules {
     /// Reads a new policy. A word that no edition of Consul knows is refused: misspelt, it would protect nothing.
-    pub fn parse(text: &str) -> Result<Self, BadRules> {
-        let parsed = Self::from_tree(&config::file::parse_once(text).map_err(BadRules::Syntax)?)?;
+    pub fn parse(text: &str) -> Result<Self, RulesError> {
+        let parsed = Self::from_tree(&config::file::parse_once(text).map_err(RulesError::Syntax)?)?;
         let is_ignored_word = |word: &str| IGNORED_WORDS.contains(&word.to_lowercase().trim_end_matches("_prefix"));
         for ignored in &parsed.ignored {
             match ignored.clone() {
-                Ignored::Kind(kind) if !is_ignored_word(&kind) => return Err(BadRules::Kind(kind)),
+                Ignored::Kind(kind) if !is_ignored_word(&kind) => return Err(RulesError::Kind(kind)),
                 Ignored::Field { kind, field } if !is_ignored_word(&field) => {
-                    return Err(BadRules::Field { kind, field });
+                    return Err(RulesError::Field { kind, field });
                 }
                 Ignored::Kind(_) | Ignored::Field { .. } => {}
             }
@@ -80,8 +80,8 @@ impl Rules {
 
     /// Reads a policy that Consul has stored, as Consul does: unknown words are ignored, and of a key that is written
     /// twice the last one applies.
-    pub fn parse_stored(text: &str) -> Result<Self, BadRules> {
-        let (mut tree, _warnings) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
+    pub fn parse_stored(text: &str) -> Result<Self, RulesError> {
+        let (mut tree, _warnings) = config::file::parse_policy(text).map_err(RulesError::Syntax)?;
         // Releases that did not know these words took any value for them.
         let is_valid = |value: &Value| value.as_str().and_then(|word| level_of(Resource::Mesh, word)).is_some();
         tree.retain(|kind, value| !matches!(kind.as_str(), "mesh" | "peering") || is_valid(value));
@@ -94,7 +94,7 @@ impl Rules {
         Self::from_tree(&tree)
     }
 
-    fn from_tree(tree: &Map<String, Value>) -> Result<Self, BadRules> {
+    fn from_tree(tree: &Map<String, Value>) -> Result<Self, RulesError> {
         let mut parsed = Self::default();
         for (kind, value) in tree {
             let lower = kind.to_lowercase();
@@ -103,7 +103,7 @@ impl Rules {
             match resource.filter(|resource| resource.has_names() || !prefix) {
                 Some(resource) if resource.has_names() => {
                     let blocks = config::file::labelled(value)
-                        .ok_or_else(|| BadRules::Shape(kind.clone(), "a name and a block: { policy = \"read\" }"))?;
+                        .ok_or_else(|| RulesError::Shape(kind.clone(), "a name and a block: { policy = \"read\" }"))?;
                     for (name, body) in blocks {
                         parsed.add_block(kind, resource, prefix, name, body)?;
                     }
@@ -111,11 +111,11 @@ impl Rules {
                 Some(resource) => {
                     written_once(tree, word)?;
                     let level =
-                        value.as_str().ok_or_else(|| BadRules::Shape(kind.clone(), "a text: read, write or deny"))?;
+                        value.as_str().ok_or_else(|| RulesError::Shape(kind.clone(), "a text: read, write or deny"))?;
                     // An empty one counts as none.
                     if !level.is_empty() {
                         let known = level_of(resource, level);
-                        let level = known.ok_or_else(|| BadRules::Word(resource.word(), level.to_owned()))?;
+                        let level = known.ok_or_else(|| RulesError::Word(resource.word(), level.to_owned()))?;
                         parsed.rules.push(Rule::exact(resource, "", level));
                     }
                 }
@@ -133,7 +133,7 @@ impl Rules {
         prefix: bool,
         name: &str,
         body: &Map<String, Value>,
-    ) -> Result<(), BadRules> {
+    ) -> Result<(), RulesError> {
         ["policy", "intentions"].into_iter().try_for_each(|field| written_once(body, field))?;
         let mut level = "";
         let mut intentions = "";
@@ -149,18 +149,18 @@ impl Rules {
         let level = known.ok_or_else(|| match self.ignored.last() {
             // It is probably the misspelt `policy`.
             Some(Ignored::Field { field, .. }) if level.is_empty() && body.contains_key(field) => {
-                BadRules::Field { kind: kind.to_owned(), field: field.clone() }
+                RulesError::Field { kind: kind.to_owned(), field: field.clone() }
             }
             _ => {
                 let (rule, named) = consul_names(resource);
-                BadRules::Named { kind: kind.to_owned(), rule, named, name: name.to_owned(), level: level.to_owned() }
+                RulesError::Named { kind: kind.to_owned(), rule, named, name: name.to_owned(), level: level.to_owned() }
             }
         })?;
         self.rules.push(Rule { resource, name: name.to_owned(), prefix, level });
         if !intentions.is_empty() {
             let known = level_of(Resource::Intention, intentions);
             let level =
-                known.ok_or_else(|| BadRules::Intentions { name: name.to_owned(), level: intentions.to_owned() })?;
+                known.ok_or_else(|| RulesError::Intentions { name: name.to_owned(), level: intentions.to_owned() })?;
             self.rules.push(Rule { resource: Resource::Intention, name: name.to_owned(), prefix, level });
         }
         Ok(())
@@ -180,10 +180,10 @@ fn label_by_field(block: &mut Value) {
 }
 
 /// Of keys that differ only in case Consul takes the last, but a map does not show which that was.
-fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), BadRules> {
+fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), RulesError> {
     match map.keys().filter(|key| key.to_lowercase() == word).count() {
         0 | 1 => Ok(()),
-        _ => Err(BadRules::Syntax(format!("{word} is written twice, in different case"))),
+        _ => Err(RulesError::Syntax(format!("{word} is written twice, in different case"))),
     }
 }
 
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(rules, [Rule::exact(Resource::Node, "a", Level::Read)]);
         assert_eq!(ignored.len(), 4, "{ignored:?}");
         for near in ["keys", "key_prefx", "namespaces", "service_prefixes"] {
-            assert_eq!(parse(&format!(r#"{near} "" {{ policy = "deny" }}"#)), Err(BadRules::Kind(near.to_owned())));
+            assert_eq!(parse(&format!(r#"{near} "" {{ policy = "deny" }}"#)), Err(RulesError::Kind(near.to_owned())));
         }
     }
 

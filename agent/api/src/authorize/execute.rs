@@ -1,9 +1,9 @@
 //! The one place where a caller's command enters the log: authorized before, and its outcome filtered after.
 
 use super::Filtered;
-use crate::acl::{self, May, Speaker, Who};
+use crate::acl::{self, Caller, Permissions, Principal};
 use crate::call::Consistency;
-use crate::forward::trusted;
+use crate::forward::consistent_view;
 use crate::host::Host;
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
@@ -25,7 +25,7 @@ pub(crate) enum Grant {
 pub(crate) async fn execute<H: Host>(
     host: &H,
     command: Command,
-    caller: &Speaker,
+    caller: &Caller,
     grant: Grant,
     deadline: Instant,
 ) -> Result<Filtered<Outcome>, Answer> {
@@ -37,7 +37,8 @@ pub(crate) async fn execute<H: Host>(
     // Anyone could fill the log with commands that need no write permission, such as destroying an unknown session.
     // Those that change nothing are therefore answered without a log entry.
     if !is_writer {
-        let view = trusted(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
+        let view =
+            consistent_view(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
         if let Err(refusal) = authorize(&view.store, &command, caller, grant) {
             return filtered(refusal);
         }
@@ -52,12 +53,12 @@ pub(crate) async fn execute<H: Host>(
 }
 
 /// Returns whether the command uses a write permission. The error is the outcome of a denied command.
-fn authorize(store: &Store, command: &Command, caller: &Speaker, grant: Grant) -> Result<bool, Outcome> {
-    if grant == Grant::Handler || caller.who == Who::Anyone {
+fn authorize(store: &Store, command: &Command, caller: &Caller, grant: Grant) -> Result<bool, Outcome> {
+    if grant == Grant::Handler || caller.who == Principal::Anyone {
         return Ok(grant == Grant::Token);
     }
     let recorder = WriteRecorder { permissions: &caller.may, used: Cell::new(false) };
-    command.permit(store, &recorder).map_err(|denied| acl::refusal(denied, caller))?;
+    command.permit(store, &recorder).map_err(|denied| acl::denied_outcome(denied, caller))?;
     Ok(recorder.used.get())
 }
 
@@ -73,7 +74,7 @@ fn no_op(store: &Store, command: &Command) -> Option<Outcome> {
 
 /// Records whether a write permission was granted.
 struct WriteRecorder<'a> {
-    permissions: &'a May,
+    permissions: &'a Permissions,
     used: Cell<bool>,
 }
 

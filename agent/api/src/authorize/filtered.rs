@@ -2,7 +2,7 @@
 //!
 //! The type does not guard the wire: `rpc::write_part` and `Submitted::Applied` are released, and take any value.
 
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::rpc;
 use bytes::Bytes;
 use lictor_catalog::{Authorizer as _, Outcome, Refusal, Scope, Store};
@@ -27,12 +27,12 @@ impl<T> Deref for Filtered<T> {
 }
 
 impl Filtered<Store> {
-    pub(crate) fn rows(store: &Store, scope: &Scope, permissions: &May) -> Self {
+    pub(crate) fn rows(store: &Store, scope: &Scope, permissions: &Permissions) -> Self {
         Self::part(store.part(scope), permissions)
     }
 
-    pub(crate) fn part(part: Store, permissions: &May) -> Self {
-        Self(if *permissions == May::default() { part } else { part.seen_by(permissions) })
+    pub(crate) fn part(part: Store, permissions: &Permissions) -> Self {
+        Self(if *permissions == Permissions::default() { part } else { part.seen_by(permissions) })
     }
 
     /// Rows that another server has filtered for the same token.
@@ -59,7 +59,7 @@ impl Filtered<Store> {
 }
 
 impl Filtered<Outcome> {
-    pub(crate) fn outcome(mut outcome: Outcome, permissions: &May) -> Self {
+    pub(crate) fn outcome(mut outcome: Outcome, permissions: &Permissions) -> Self {
         match &mut outcome {
             Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(permissions)),
             Outcome::Refused(Refusal::TooFewInstances { remaining, .. }) => {

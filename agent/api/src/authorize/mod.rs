@@ -11,13 +11,13 @@ mod submit;
 pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
 pub(crate) use submit::submit_for_client;
-pub use submit::{By, submit, submit_forwarded};
+pub use submit::{Submitter, submit, submit_forwarded};
 
-use crate::acl::{self, May, Speaker, Stranger};
-use crate::call::{Act, Read, Reply, Subject};
-use crate::forward::{RequestContext, consul, current, elsewhere, place_write, servers};
+use crate::acl::{self, Caller, Permissions, TokenError};
+use crate::call::{AgentAction, Read, Reply, Subject};
+use crate::forward::{RequestContext, confirmed_view, consul, forwarding_targets, place_write, servers};
 use crate::host::{Attempt, Host, sleep, unless};
-use crate::http::acl::{MISSING_RULE, denied, stranger};
+use crate::http::acl::{MISSING_RULE, denied, token_error};
 use crate::http::answer;
 use crate::http::route::Permission;
 use crate::rpc::views::IDENTIFY;
@@ -38,7 +38,7 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
 const SERVERS_MAX: usize = 5;
 
 /// Resolves a token from this server's own state.
-pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
+pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
     let resolver = host.speakers();
     match resolver.without_catalog(secret)? {
         Some(known) => Ok(known),
@@ -53,12 +53,12 @@ pub(crate) fn permissions_for_scope<H: Host>(
     view: &View,
     scope: &Scope,
     token: &str,
-) -> Result<May, Stranger> {
+) -> Result<Permissions, TokenError> {
     let own = match scope {
         Scope::Prepared(name) => prepared_query_token(&view.store, name),
         _ => None,
     };
-    Ok(identify_here(host, view, own.as_deref().unwrap_or(token))?.may.clone())
+    Ok(identify_locally(host, view, own.as_deref().unwrap_or(token))?.may.clone())
 }
 
 /// The token stored in a prepared query, which applies to everyone who executes it.
@@ -67,18 +67,18 @@ fn prepared_query_token(store: &Store, query: &str) -> Option<String> {
 }
 
 /// Resolves a token from this server's state, the agent's cache or a server. If all fail, `down_policy` decides.
-pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
+pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
     Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
 }
 
 /// The caller that `down_policy` assumes for this secret while no server can resolve it.
-pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
+pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Caller> {
     let cached = host.speakers().told(secret, host.now(), host.unix_ms());
     host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
 }
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
-pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
     let resolver = host.speakers();
     if let Some(known) = resolver.without_catalog(secret)? {
         return Ok(Some(known));
@@ -91,7 +91,7 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         }
         let found = resolver.identify(view.store.acl(), secret, host.unix_ms());
         if found.is_err() && view.store.defers_to_consul() && Box::pin(consul::await_token(host, secret)).await {
-            return identify_here(host, &host.view(), secret).map(Some);
+            return identify_locally(host, &host.view(), secret).map(Some);
         }
         return found.map(Some);
     }
@@ -105,11 +105,11 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
 }
 
 /// Resolves a token at the presumed leader, unless that is this server.
-pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speaker> {
+pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Caller> {
     host.speakers().without_catalog(secret).ok()?;
-    let servers = elsewhere(host, place_write(&host.view()), 0).ok()??;
+    let servers = forwarding_targets(host, place_write(&host.view()), 0).ok()??;
     let (response, _age) = unless(sleep(host, IDENTIFY_TIMEOUT), freshest_identity(host, servers, secret)).await??;
-    response.ok().map(Speaker::from)
+    response.ok().map(Caller::from)
 }
 
 /// The servers that should resolve tokens if this one may have missed changes, because it is catching up, has a full
@@ -146,7 +146,7 @@ async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: 
 
 /// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
 /// secrets.
-pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
+pub fn authorize_backup<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
     require_write(host, view, secret, Resource::Acl, "")
 }
 
@@ -161,7 +161,7 @@ fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resourc
     if !host.speakers().enabled() {
         return Ok(());
     }
-    let caller = identify_here(host, view, secret).map_err(|error| error.to_string())?;
+    let caller = identify_locally(host, view, secret).map_err(|error| error.to_string())?;
     caller.may.ask(Access::Write, resource, name).map_err(|right| caller.lacks(&right))
 }
 
@@ -174,7 +174,7 @@ pub(crate) async fn route<H: Host>(
     host: &H,
     mut view: Arc<View>,
     request: &RequestContext<'_>,
-) -> Result<(Arc<Speaker>, Arc<View>), Attempt<Reply>> {
+) -> Result<(Arc<Caller>, Arc<View>), Attempt<Reply>> {
     if !host.speakers().enabled() || request.route.permission == Permission::Open {
         return Ok((host.speakers().anyone(), view));
     }
@@ -189,12 +189,12 @@ pub(crate) async fn route<H: Host>(
                     Err(right) => denied(&caller, &right, request.route.permission),
                 }
             }
-            Err(reason) => stranger(reason, request.route.permission),
+            Err(reason) => token_error(reason, request.route.permission),
         };
         if std::mem::replace(&mut is_confirmed, true) {
             return Err(Attempt::Done(refused));
         }
-        match current(host, request.deadline).await {
+        match confirmed_view(host, request.deadline).await {
             Ok(newer) => view = newer,
             // Entries may have arrived meanwhile.
             Err(_) if view.caught_up => view = host.view(),
@@ -208,7 +208,7 @@ pub(crate) async fn read<H: Host>(
     host: &H,
     view: &View,
     read: &mut Read,
-    caller: &Speaker,
+    caller: &Caller,
     permission: Permission,
 ) -> Result<(), Reply> {
     let resolver = host.speakers();
@@ -223,7 +223,7 @@ pub(crate) async fn read<H: Host>(
     if let Query::Execute(execution) = query
         && let Some(token) = prepared_query_token(&view.store, &execution.name)
     {
-        read.may = identify(host, view, &token).await.map_err(|reason| stranger(reason, permission))?.may.clone();
+        read.may = identify(host, view, &token).await.map_err(|reason| token_error(reason, permission))?.may.clone();
     }
     Ok(())
 }
@@ -241,12 +241,12 @@ pub(crate) async fn after_wait<H: Host>(
     }
     let before = std::mem::take(&mut read.may);
     let caller =
-        identify(host, view, &request.secret).await.map_err(|reason| stranger(reason, request.route.permission))?;
+        identify(host, view, &request.secret).await.map_err(|reason| token_error(reason, request.route.permission))?;
     self::read(host, view, read, &caller, request.route.permission).await?;
     Ok(read.may == before)
 }
 
-fn refused_read(refused: Denied, caller: &Speaker, permission: Permission) -> Reply {
+fn refused_read(refused: Denied, caller: &Caller, permission: Permission) -> Reply {
     match refused {
         Denied::Lacks(right) => denied(caller, &right, permission),
         Denied::Operations(lacking) => {
@@ -278,34 +278,34 @@ pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Re
 }
 
 /// Checks that the caller may have this agent perform an action.
-pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Permission) -> Result<(), Reply> {
+pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permission: Permission) -> Result<(), Reply> {
     if !host.speakers().enabled() {
         return Ok(());
     }
     let permitted = match act {
-        Act::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
-        Act::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
+        AgentAction::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
+        AgentAction::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
         // These need only the permission of their route, which has been checked.
-        Act::Fire(_)
-        | Act::Join(_)
-        | Act::JoinConfigured(_)
-        | Act::Rejoin(_)
-        | Act::Reload { .. }
-        | Act::Leave
-        | Act::ForceLeave { .. }
-        | Act::JoinWan { .. }
-        | Act::ForceLeaveWan { .. }
-        | Act::Keys(_)
-        | Act::TransferLeadership(_)
-        | Act::RemoveServer(_)
-        | Act::Recover(_)
-        | Act::Upgrade(_)
-        | Act::SetToken { .. }
-        | Act::Resync
-        | Act::Protect(_)
-        | Act::AnnounceConditions(_)
-        | Act::EndSearch
-        | Act::Turn => Ok(()),
+        AgentAction::Fire(_)
+        | AgentAction::Join(_)
+        | AgentAction::JoinConfigured(_)
+        | AgentAction::Rejoin(_)
+        | AgentAction::Reload { .. }
+        | AgentAction::Leave
+        | AgentAction::ForceLeave { .. }
+        | AgentAction::JoinWan { .. }
+        | AgentAction::ForceLeaveWan { .. }
+        | AgentAction::Keys(_)
+        | AgentAction::TransferLeadership(_)
+        | AgentAction::RemoveServer(_)
+        | AgentAction::Recover(_)
+        | AgentAction::Upgrade(_)
+        | AgentAction::SetToken { .. }
+        | AgentAction::Resync
+        | AgentAction::Protect(_)
+        | AgentAction::AnnounceConditions(_)
+        | AgentAction::EndSearch
+        | AgentAction::Turn => Ok(()),
     };
     permitted.map_err(|right| denied(caller, &right, permission))
 }

@@ -1,23 +1,24 @@
 //! Submits commands that come from no HTTP request, such as those of anti-entropy, to the leader.
 
-use super::{Filtered, Grant, execute, identify_here};
-use crate::acl::{self, May};
+use super::{Filtered, Grant, execute, identify_locally};
+use crate::acl::{self, Permissions};
 use crate::call::Consistency;
 use crate::forward::{
-    CALL_TIMEOUT, budget_ms, deadline, elsewhere, not_applied, place_write, repeat, trusted, try_each,
+    CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write, try_each,
+    with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::rpc::{Failed, Submission, Submitted};
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::Pushed;
+use lictor_core::effect::PushResult;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// On whose behalf a command is submitted.
 #[derive(Clone, Copy, Debug)]
-pub enum By<'a> {
+pub enum Submitter<'a> {
     /// The leader itself, which needs no permission.
     Leader,
     /// The token with this secret.
@@ -26,7 +27,12 @@ pub enum By<'a> {
 
 /// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for the commands of
 /// anti-entropy. `on_retry` is called once if the first attempt fails.
-pub async fn submit<H: Host>(host: &H, command: Command, submitter: By<'_>, on_retry: impl Fn() + Sync) -> Pushed {
+pub async fn submit<H: Host>(
+    host: &H,
+    command: Command,
+    submitter: Submitter<'_>,
+    on_retry: impl Fn() + Sync,
+) -> PushResult {
     let until = host.now() + CALL_TIMEOUT;
     let has_failed = AtomicBool::new(false);
     let attempt = async || {
@@ -36,9 +42,9 @@ pub async fn submit<H: Host>(host: &H, command: Command, submitter: By<'_>, on_r
         }
         attempt
     };
-    match repeat(host, 0, Operation::Repeatable, attempt).await {
-        Ok(Some(outcome)) => Pushed::Applied(outcome.into_inner()),
-        Ok(None) | Err(_) => Pushed::Failed,
+    match with_retries(host, 0, Operation::Repeatable, attempt).await {
+        Ok(Some(outcome)) => PushResult::Applied(outcome.into_inner()),
+        Ok(None) | Err(_) => PushResult::Failed,
     }
 }
 
@@ -46,17 +52,17 @@ pub async fn submit<H: Host>(host: &H, command: Command, submitter: By<'_>, on_r
 pub(crate) async fn submit_for_client<H: Host>(
     host: &H,
     command: &Command,
-    submitter: By<'_>,
+    submitter: Submitter<'_>,
 ) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    let outcome = repeat(host, 0, Operation::Repeatable, || propose(host, command, submitter, 0, until)).await?;
+    let outcome = with_retries(host, 0, Operation::Repeatable, || propose(host, command, submitter, 0, until)).await?;
     Ok(outcome.map(Filtered::into_inner))
 }
 
 /// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
 pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
     let Submission { command, hops, budget_ms, token } = submission;
-    match propose(host, &command, By::Token(&token), hops, deadline(host, budget_ms)).await {
+    match propose(host, &command, Submitter::Token(&token), hops, deadline(host, budget_ms)).await {
         Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
         Attempt::Unserved(reason) => Submitted::Unserved(reason),
         Attempt::Lost => Submitted::Unknown,
@@ -67,18 +73,18 @@ pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Subm
 async fn propose<H: Host>(
     host: &H,
     command: &Command,
-    submitter: By<'_>,
+    submitter: Submitter<'_>,
     hops: u8,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
-    let servers = match elsewhere(host, place_write(&host.view()), hops) {
+    let servers = match forwarding_targets(host, place_write(&host.view()), hops) {
         Ok(Some(servers)) => servers,
         Ok(None) => return propose_here(host, command, submitter, deadline).await,
         Err(reason) => return Attempt::Unserved(reason),
     };
     let token = match submitter {
-        By::Leader => String::new(),
-        By::Token(token) => token.to_owned(),
+        Submitter::Leader => String::new(),
+        Submitter::Token(token) => token.to_owned(),
     };
     let budget_ms = budget_ms(host, deadline);
     let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
@@ -89,20 +95,20 @@ async fn propose<H: Host>(
 async fn propose_here<H: Host>(
     host: &H,
     command: &Command,
-    submitter: By<'_>,
+    submitter: Submitter<'_>,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
     let caller = match submitter {
-        By::Leader => Ok(host.speakers().anyone()),
-        By::Token(secret) => identify_here(host, &host.view(), secret),
+        Submitter::Leader => Ok(host.speakers().anyone()),
+        Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
     };
     match caller {
         Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, deadline)
             .await
             .map_or_else(|answer| not_applied(&answer), Attempt::Done),
         // A leader without a lease may have a successor that knows the token.
-        Err(error) => match trusted(host, host.view(), Consistency::Default, deadline).await {
-            Ok(_) => Attempt::Done(Filtered::outcome(acl::unknown(error), &May::nothing())),
+        Err(error) => match consistent_view(host, host.view(), Consistency::Default, deadline).await {
+            Ok(_) => Attempt::Done(Filtered::outcome(acl::token_error_outcome(error), &Permissions::nothing())),
             Err(reason) => Attempt::Unserved(reason),
         },
     }

@@ -25,14 +25,14 @@ const SKEW: u64 = 3600;
 
 /// A certificate and its private key, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pair {
+pub struct PemPair {
     pub certificate: String,
     pub key: String,
 }
 
 /// The parameters of a new CA.
 #[derive(Clone, Debug, Default)]
-pub struct NewAuthority {
+pub struct CaOptions {
     /// Empty for a name with the serial number.
     pub name: String,
     pub days: u32,
@@ -43,7 +43,7 @@ pub struct NewAuthority {
 
 /// The parameters of a new certificate.
 #[derive(Clone, Debug, Default)]
-pub struct NewCertificate {
+pub struct CertificateOptions {
     /// The first one is also its common name.
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
@@ -52,7 +52,7 @@ pub struct NewCertificate {
     pub for_agents: bool,
 }
 
-impl NewCertificate {
+impl CertificateOptions {
     /// Adds the names and addresses of a certificate in PEM, if it can be read.
     #[doc(hidden)]
     pub fn add_names_of(&mut self, certificate: &[u8]) {
@@ -77,7 +77,7 @@ impl NewCertificate {
 
 /// Why a certificate was not made.
 #[derive(Debug, thiserror::Error)]
-pub enum NotSigned {
+pub enum SigningError {
     #[error("the CA's certificate cannot be read: it must be in PEM form")]
     Certificate,
     #[error("the CA's key cannot be read: it must be an unencrypted ECDSA, Ed25519 or RSA key in PEM form")]
@@ -107,7 +107,7 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
 }
 
 /// Generates a self-signed CA.
-pub fn found(options: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
+pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let serial = serial()?;
     let mut params = CertificateParams::default();
@@ -128,37 +128,37 @@ pub fn found(options: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     }
     let certificate = params.self_signed(&key)?;
     let private = sec1(key.serialized_der(), key.public_key_raw()).ok_or(Error::CouldNotParseKeyPair)?;
-    Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
+    Ok(PemPair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
 }
 
 /// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is
 /// used.
 ///
 /// # Errors
-/// [`NotSigned`], also when the CA may not sign for these names.
-pub fn certify(options: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
-    let key = PrivateKey::from_pem(&authority.key).or(Err(NotSigned::Key))?;
+/// [`SigningError`], also when the CA may not sign for these names.
+pub fn certify(options: &CertificateOptions, authority: &PemPair, unix_s: u64) -> Result<PemPair, SigningError> {
+    let key = PrivateKey::from_pem(&authority.key).or(Err(SigningError::Key))?;
     let roots = lictor_pki::certificates(authority.certificate.as_bytes());
     let attempts = roots.iter().map(|root| sign(options, root, &key, unix_s));
-    attempts.min_by_key(Result::is_err).unwrap_or(Err(NotSigned::Certificate))
+    attempts.min_by_key(Result::is_err).unwrap_or(Err(SigningError::Certificate))
 }
 
 fn sign(
-    options: &NewCertificate,
+    options: &CertificateOptions,
     root: &CertificateDer<'static>,
     ca_key: &PrivateKey,
     unix_s: u64,
-) -> Result<Pair, NotSigned> {
+) -> Result<PemPair, SigningError> {
     let issuer = Issuer::new(root, ca_key).map_err(|error| match error {
-        IssueError::Certificate => NotSigned::Certificate,
-        IssueError::KeyMismatch => NotSigned::NotCovered(InconsistentKeys::KeyMismatch.into()),
+        IssueError::Certificate => SigningError::Certificate,
+        IssueError::KeyMismatch => SigningError::NotCovered(InconsistentKeys::KeyMismatch.into()),
     })?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, options.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
     params.distinguished_name = named(options.names.first().map_or("", String::as_str));
     for name in &options.names {
-        let written = Ia5String::try_from(name.as_str()).map_err(|_bad| NotSigned::Name(name.clone()))?;
+        let written = Ia5String::try_from(name.as_str()).map_err(|_bad| SigningError::Name(name.clone()))?;
         params.subject_alt_names.push(SanType::DnsName(written));
     }
     params.subject_alt_names.extend(options.addresses.iter().copied().map(SanType::IpAddress));
@@ -169,13 +169,13 @@ fn sign(
     let key = generate()?;
     let certificate = issuer.sign(params, &PublicKey(&key.public))?;
     verify_chain(root, &certificate, unix_s)?;
-    Ok(Pair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
+    Ok(PemPair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
 }
 
 /// Verifies the certificate against the root, as a peer would.
-fn verify_chain(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
+fn verify_chain(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), SigningError> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
-    TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(NotSigned::NotCovered)
+    TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(SigningError::NotCovered)
 }
 
 /// From when to when a certificate in DER is valid, in seconds since 1970; `None` if it cannot be read.
@@ -198,21 +198,21 @@ mod tests {
 
     const NOW: u64 = 1_800_000_000;
 
-    fn authority(domains: &[&str]) -> Pair {
+    fn authority(domains: &[&str]) -> PemPair {
         let domains = domains.iter().map(|domain| (*domain).to_owned()).collect();
-        found(&NewAuthority { days: 10, domains, ..NewAuthority::default() }, NOW).expect("an authority")
+        generate_ca(&CaOptions { days: 10, domains, ..CaOptions::default() }, NOW).expect("an authority")
     }
 
-    fn server(names: &[&str]) -> NewCertificate {
+    fn server(names: &[&str]) -> CertificateOptions {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
-        NewCertificate { names, addresses: vec![[127, 0, 0, 1].into()], days: 5, for_agents: true }
+        CertificateOptions { names, addresses: vec![[127, 0, 0, 1].into()], days: 5, for_agents: true }
     }
 
     #[test]
     fn a_clock_that_is_behind_accepts_a_new_certificate() {
         let ca = authority(&[]);
         let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
-        let der = |pair: &Pair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
+        let der = |pair: &PemPair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
         assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW).is_ok());
         assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
     }
@@ -236,7 +236,7 @@ mod tests {
         }
         certify(&server(&["elsewhere.example"]), &any, NOW).expect("signed");
         let refused = certify(&server(&["elsewhere.example"]), &limited, NOW).expect_err("another domain");
-        assert!(matches!(refused, NotSigned::NotCovered(_)), "{refused}");
+        assert!(matches!(refused, SigningError::NotCovered(_)), "{refused}");
     }
 
     #[test]
@@ -244,12 +244,12 @@ mod tests {
         let ours = authority(&[]);
         let other = authority(&[]);
         let refused = |certificate: &str, key: &str| {
-            let pair = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
+            let pair = PemPair { certificate: certificate.to_owned(), key: key.to_owned() };
             certify(&server(&["a"]), &pair, NOW).expect_err("unusable")
         };
-        assert!(matches!(refused(&ours.certificate, &other.key), NotSigned::NotCovered(_)));
-        assert!(matches!(refused("rubbish", &ours.key), NotSigned::Certificate));
-        assert!(matches!(refused(&ours.certificate, &ours.certificate), NotSigned::Key));
+        assert!(matches!(refused(&ours.certificate, &other.key), SigningError::NotCovered(_)));
+        assert!(matches!(refused("rubbish", &ours.key), SigningError::Certificate));
+        assert!(matches!(refused(&ours.certificate, &ours.certificate), SigningError::Key));
         let refused = certify(&server(&["é"]), &ours, NOW).expect_err("no such names");
         assert!(refused.to_string().contains("\"é\""), "{refused}");
     }

@@ -61,7 +61,7 @@ pub fn trust_domain(id: Uuid) -> String {
 ///
 /// # Errors
 /// If the system's random number generator fails.
-pub fn found(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
+pub fn generate_root(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
     let key = PrivateKey::generate_ec(256).ok_or(Error::RingUnspecified)?;
     self_signed(trust_domain, &key, &signing, 1, unix_s)
 }
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn a_leaf_verifies_against_its_root_for_as_long_as_it_is_valid() {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let authority = found(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
+        let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let key = generate().expect("a key").public;
         let life = 72 * 3600;
         let leaf = certify(&authority, "dc1", "web", &key, NOW).expect("signed");
@@ -394,7 +394,7 @@ mod tests {
         assert!(!verify(&authority, NOW + life + 1), "expired");
         assert!(!verify(&authority, NOW - SKEW - 1), "not valid yet");
         assert!(
-            !verify(&found(Uuid::from_u128(7), Signing::default(), NOW).expect("another root"), NOW),
+            !verify(&generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("another root"), NOW),
             "of another root"
         );
         let text = String::from_utf8_lossy(&leaf.der).into_owned();
@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn a_root_from_1970_is_renewed_in_its_trust_domain() {
-        let old = found(Uuid::from_u128(7), Signing::default(), 100).expect("a root");
+        let old = generate_root(Uuid::from_u128(7), Signing::default(), 100).expect("a root");
         assert!(is_generated(&old) && !old.is_valid_at(NOW * 1000));
         let new = crate::ca::rotation::renewal(&old, NOW * 1000).expect("a successor").root;
         assert!(is_generated(&new) && new.is_valid_at(NOW * 1000) && new.trust_domain == old.trust_domain);
@@ -415,7 +415,7 @@ mod tests {
 
     #[test]
     fn a_certificate_says_whom_it_is_for() {
-        let authority = found(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
+        let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let key = generate().expect("a key").public;
         let service = certify(&authority, "dc1", "x/agent/client/", &key, NOW).expect("signed");
         let names = ["server.dc1.consul".to_owned()];
@@ -447,7 +447,7 @@ mod tests {
     #[test]
     fn two_services_shake_hands_with_their_certificates() {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let authority = found(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
+        let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let service = |name: &str| {
             let key = generate().expect("a key");
             let leaf = certify(&authority, "dc1", name, &key.public, NOW).expect("signed");

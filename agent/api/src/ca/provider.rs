@@ -132,7 +132,7 @@ impl Ca<'_> {
             successor.cross_signed = signed.await.map_err(|error| ProviderError::CrossSigning(Box::new(error)))?;
         }
         if self.is_federated || has_intermediate {
-            rotation::suits_secondaries(active, &update)?;
+            rotation::check_path_lengths(active, &update)?;
         }
         Ok(update)
     }

@@ -120,7 +120,7 @@ pub(crate) fn allows_intermediates(root: &Authority) -> Result<(), RootError> {
 }
 
 /// The same for a new root, also where it is cross-signed.
-pub(crate) fn suits_secondaries(active: &Authority, update: &CaUpdate) -> Result<(), RootError> {
+pub(crate) fn check_path_lengths(active: &Authority, update: &CaUpdate) -> Result<(), RootError> {
     let Some(Successor { root, cross_signed, .. }) = &update.successor else { return Ok(()) };
     allows_intermediates(root)?;
     if !cross_signed.is_empty() && path_length(active) == Some(1) { Err(RootError::PathLength) } else { Ok(()) }

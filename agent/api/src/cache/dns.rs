@@ -3,8 +3,8 @@
 //! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
 
 use super::{remote, rows};
-use crate::authorize::identify_here;
-use crate::forward::current;
+use crate::authorize::identify_locally;
+use crate::forward::confirmed_view;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::wan::WanError;
 use crate::state::State;
@@ -142,7 +142,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
             leadership = host.leadership();
         }
         if host.view().age(host.now()) > max_age {
-            current(host, host.now() + FRESH_TIMEOUT).await.or(Err(Unavailable))?;
+            confirmed_view(host, host.now() + FRESH_TIMEOUT).await.or(Err(Unavailable))?;
         }
         let view = host.view();
         let age = view.age(host.now());
@@ -158,8 +158,8 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let token = self.host.speakers().secret_for_dns();
         let rows = match scope {
             // The query may have a token of its own.
-            Scope::Prepared(_) => rows::seen(self.host, &view, scope, &token).map(Arc::new),
-            _ => identify_here(self.host, &view, &token)
+            Scope::Prepared(_) => rows::visible_rows(self.host, &view, scope, &token).map(Arc::new),
+            _ => identify_locally(self.host, &view, &token)
                 .map(|caller| self.state.server_views.get(&view, &caller.may, scope)),
         };
         Ok(DnsRows { origin: Origin::View(rows.or(Err(Unavailable))?), age, version })

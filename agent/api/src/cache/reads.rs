@@ -3,7 +3,7 @@
 //! A read of one service is evaluated on its view, if the cache has one for the same permissions. Any other read has
 //! its last response cached under its token. For `?cached`, a blocking query keeps that current (`tasks::refresh`).
 
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
 use crate::forward::{RequestContext, Wait};
 use crate::host::Host;
@@ -83,9 +83,9 @@ fn entries<H: Host>(host: &H) -> Option<MutexGuard<'_, Entries>> {
 }
 
 /// A token's last known permissions, unless it has expired or is known to be deleted.
-fn cached_permissions<H: Host>(host: &H, token: &str) -> Option<May> {
+fn cached_permissions<H: Host>(host: &H, token: &str) -> Option<Permissions> {
     if !host.speakers().enabled() {
-        return Some(May::default());
+        return Some(Permissions::default());
     }
     let (caller, _) = host.speakers().told(token, host.now(), host.unix_ms())?;
     caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
@@ -250,7 +250,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         self.request.call.params.get(buckets::PARAMETER).is_some_and(|tags| !tags.is_empty())
     }
 
-    fn merged_reply<'r>(&self, reply: &'r Reply, permissions: &May) -> Option<Cow<'r, Reply>> {
+    fn merged_reply<'r>(&self, reply: &'r Reply, permissions: &Permissions) -> Option<Cow<'r, Reply>> {
         if !self.wants_changes() {
             return Some(Cow::Borrowed(reply));
         }
@@ -319,7 +319,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     fn evaluate(&self, read: Read, rows: &CachedRows, known_leader: bool) -> Reply {
         let view = Arc::new(View { store: (*rows.store).clone(), ..View::default() });
         let datacenter = &self.host.facts().config.datacenter;
-        let found = hub::find(&view, &self.host.local(), (&read.subject, &read.encoding, &May::default()), datacenter);
+        let found =
+            hub::find(&view, &self.host.local(), (&read.subject, &read.encoding, &Permissions::default()), datacenter);
         let read = Read { consistency: Consistency::Stale, ..read };
         let reply = answer::read_reply(
             &read,

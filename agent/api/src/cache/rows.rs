@@ -1,8 +1,8 @@
 //! Fetches rows of the catalog for the agent's own use, without the client cache: for anti-entropy and alias checks.
 
-use crate::acl::{May, Stranger};
+use crate::acl::{Permissions, TokenError};
 use crate::authorize::{self, Filtered};
-use crate::forward::{current, follows_log, servers_from_subscription};
+use crate::forward::{confirmed_view, follows_log, servers_from_subscription};
 use crate::host::Host;
 use crate::rpc::AskedPart;
 use lictor_catalog::model::{Secret, folded};
@@ -10,7 +10,7 @@ use lictor_catalog::store::Scope;
 use lictor_catalog::{Status, Store};
 use lictor_core::view::View;
 use lictor_local::checks::{Outcome, alias};
-use lictor_local::{Credential, Fetched};
+use lictor_local::{Credential, FetchResult};
 use std::time::Duration;
 
 /// How long a server may take to send rows before the next one is tried.
@@ -22,17 +22,17 @@ const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 800, 1600];
 
 /// The rows of a scope that a token may see, from this server's view or from a server; `None` if none can send them
 /// now. With `current`, the remote server first confirms its state with a quorum.
-pub async fn part<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) -> Option<Store> {
+pub async fn fetch_rows<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) -> Option<Store> {
     let request = AskedPart { scope: scope.clone(), known: None, token: token.to_owned(), current };
     if host.facts().config.server {
         let view = host.view();
-        return if view.caught_up { seen(host, &view, scope, token).ok() } else { None };
+        return if view.caught_up { visible_rows(host, &view, scope, token).ok() } else { None };
     }
     request_from_servers(host, &request).await.flatten()
 }
 
 /// The rows of a scope in this server's view that a token may see.
-pub fn seen<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, Stranger> {
+pub fn visible_rows<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, TokenError> {
     filtered(host, view, scope, token).map(Filtered::into_inner)
 }
 
@@ -41,14 +41,14 @@ pub(crate) fn filtered<H: Host>(
     view: &View,
     scope: &Scope,
     token: &str,
-) -> Result<Filtered<Store>, Stranger> {
+) -> Result<Filtered<Store>, TokenError> {
     Ok(Filtered::rows(&view.store, scope, &authorize::permissions_for_scope(host, view, scope, token)?))
 }
 
 /// All rows of a node, for its own agent.
 pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
     // The rows of a missing node can include another one, whose name lies below it.
-    let permissions = if view.store.node(node).is_some() { May::default() } else { May::nothing() };
+    let permissions = if view.store.node(node).is_some() { Permissions::default() } else { Permissions::nothing() };
     Filtered::rows(&view.store, &Scope::Node(node.to_owned()), &permissions)
 }
 
@@ -63,18 +63,18 @@ async fn request_from_servers<H: Host>(host: &H, request: &AskedPart) -> Option<
 }
 
 /// One attempt to get this node's rows in the catalog, or to confirm that they are unchanged.
-async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<Fetched> {
+async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchResult> {
     if follows_log(host) {
-        let view = current(host, host.now() + PART_TIMEOUT).await.ok()?;
-        return view.caught_up.then(|| Fetched::Rows(Box::new(view.store.clone())));
+        let view = confirmed_view(host, host.now() + PART_TIMEOUT).await.ok()?;
+        return view.caught_up.then(|| FetchResult::Rows(Box::new(view.store.clone())));
     }
     let rows = request_from_servers(host, request).await?;
-    Some(rows.map_or(Fetched::Unchanged, |rows| Fetched::Rows(Box::new(rows))))
+    Some(rows.map_or(FetchResult::Unchanged, |rows| FetchResult::Rows(Box::new(rows))))
 }
 
 /// This node's rows in the catalog. They never come from a cache or a lagging server, since anti-entropy would take an
 /// old state for the current one. `on_retry` is called before each retry.
-pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn() + Sync) -> Option<Fetched> {
+pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn() + Sync) -> Option<FetchResult> {
     let scope = Scope::Node(host.facts().node_name.to_string());
     let request = AskedPart { scope, known, token: host.speakers().credential(&Credential::Agent), current: true };
     for backoff in BACKOFF_MS {
@@ -90,9 +90,9 @@ pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn()
 }
 
 /// The status of an alias check of a node, or of a service on it, as far as the check's token may see them.
-pub async fn aliased<H: Host>(host: &H, (node, service): (&str, &str), token: Secret) -> Outcome {
+pub async fn alias_status<H: Host>(host: &H, (node, service): (&str, &str), token: Secret) -> Outcome {
     let token = host.speakers().credential(&Credential::Given(token));
-    let Some(rows) = part(host, &Scope::Node(node.to_owned()), &token, false).await else {
+    let Some(rows) = fetch_rows(host, &Scope::Node(node.to_owned()), &token, false).await else {
         return Outcome::Lacking(format!("no server could be asked about node {node}"));
     };
     let critical = |output| Outcome::Followed { status: Status::Critical, output };

@@ -1,7 +1,7 @@
 //! The server's side of the client cache: versioned views, subscriptions to them, and token look-ups.
 
 use super::rows;
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::authorize;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
 use crate::forward::consul::await_token;
@@ -47,7 +47,7 @@ impl Response {
     }
 
     fn encode<H: ClusterMember>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
-        let (content, rows, token_expires_ms) = match authorize::identify_here(host, &self.view, token) {
+        let (content, rows, token_expires_ms) = match authorize::identify_locally(host, &self.view, token) {
             Ok(caller) => (self.content, self.rows, caller.expires_ms),
             Err(_) => (Content::UnknownToken, Bytes::new(), None),
         };
@@ -173,7 +173,7 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool) -> Option
     }
     if !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
-        wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
+        wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;
     }
     Some(Response::without_rows(view, Content::Unchanged))
 }
@@ -249,7 +249,7 @@ async fn wait<H: Host>(
     host: &H,
     subject: Subject,
     version: u64,
-    permissions: May,
+    permissions: Permissions,
     timeout: Duration,
 ) -> Result<Found, Unheard> {
     let read = Read {
@@ -264,11 +264,11 @@ async fn wait<H: Host>(
 
 /// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
 /// `None`: this server cannot serve it.
-pub async fn changes<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
+pub async fn next_follow_message<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
     let Response { view, content, rows } = next_change(host, watch, token, Format::Rows).await?;
     let update = match content {
         Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
-        _ if authorize::identify_here(host, &view, token).is_err() => News::Unknown,
+        _ if authorize::identify_locally(host, &view, token).is_err() => News::Unknown,
         _ => News::Refused { scope: watch.scope.clone() },
     };
     Some(write_news(&update, &rows))

@@ -5,10 +5,10 @@ pub mod filter;
 mod params;
 pub mod subscription;
 
-pub use lictor_core::act::Act;
+pub use lictor_core::act::AgentAction;
 pub use params::Params;
 
-use crate::acl::{KeySource, May};
+use crate::acl::{KeySource, Permissions};
 use bytes::Bytes;
 use filter::Filter;
 use lictor_catalog::model::{AuthMethod, NodeName, Secret};
@@ -344,7 +344,7 @@ pub struct Read {
     pub consistency: Consistency,
     pub blocking: Option<Blocking>,
     /// What the client may see. Handlers leave it out; it is added before the read is carried out.
-    pub may: May,
+    pub may: Permissions,
 }
 
 /// How a write is answered once it is applied.
@@ -487,7 +487,7 @@ pub enum Plan {
     Write(Command, WriteAnswer),
     /// A write that its handler has permitted: what a login gives, or the first token.
     Granted(Command, WriteAnswer),
-    Act(Act),
+    Act(AgentAction),
     Survey(Survey),
     Stream(Source),
     Leaf(LeafRead),
@@ -498,7 +498,7 @@ pub enum Plan {
     /// On the leader, which caches the keys.
     Verify(Box<Verification>),
     /// All are authorized first. They are done in order, until one fails.
-    Acts(Vec<Act>),
+    Acts(Vec<AgentAction>),
     Composite(Box<Composite>),
     Readiness,
 }
@@ -507,6 +507,6 @@ impl Plan {
     /// A change of the agent's own services and checks.
     #[must_use]
     pub fn local(change: Change) -> Self {
-        Self::Act(Act::Local(Box::new(change)))
+        Self::Act(AgentAction::Local(Box::new(change)))
     }
 }

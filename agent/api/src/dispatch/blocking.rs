@@ -5,7 +5,8 @@
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
 use crate::forward::{
-    BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, current, forward_to_leader, place_write, still_leads, trusted,
+    BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, confirmed_view, consistent_view, ensure_leader,
+    forward_to_leader, place_write,
 };
 use crate::host::{Attempt, Host, large_size, sleep, unless};
 use crate::hub::{Found, Unheard};
@@ -33,7 +34,7 @@ pub(super) async fn catch_up<H: Host>(
     if host.reach(index, deadline).await {
         return Ok(true);
     }
-    match (current(host, host.now() + BLOCKED_MIN).await, place_write(&host.view())) {
+    match (confirmed_view(host, host.now() + BLOCKED_MIN).await, place_write(&host.view())) {
         (Ok(view), _) => Ok(view.applied >= log_index(&view.store)),
         (Err(_), Placement::There(leader)) => Err(forward_to_leader(host, request, leader).await),
         (Err(_), _) => Err(Attempt::Unserved(Unserved::NotCaughtUp)),
@@ -84,7 +85,9 @@ pub(super) async fn wait<H: Host>(
         }
         match place_write(&found.view) {
             Placement::Here if is_released => {
-                trusted(host, found.view, read.consistency, now + CALL_TIMEOUT).await.map_err(Attempt::Unserved)?;
+                consistent_view(host, found.view, read.consistency, now + CALL_TIMEOUT)
+                    .await
+                    .map_err(Attempt::Unserved)?;
             }
             Placement::Here => return Ok(found),
             Placement::There(leader) => return Err(forward_to_leader(host, request, leader).await),
@@ -139,7 +142,7 @@ async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Att
         found => found.map_err(wait_failure)?,
     };
     if read.consistency != Consistency::Stale {
-        still_leads(&found.view).map_err(Attempt::Unserved)?;
+        ensure_leader(&found.view).map_err(Attempt::Unserved)?;
     }
     // The hub receives a view before it is published. Wait for that, or the client's next read could see an older
     // state.

@@ -2,7 +2,7 @@
 
 use crate::call::{Method, Reply};
 use crate::forward::consul::{Consul, ConsulError};
-use crate::forward::{RequestContext, current, proposed};
+use crate::forward::{RequestContext, confirmed_view, proposal_attempt};
 use crate::host::{Attempt, Host};
 use crate::http::bridge::{self, Connection, Status};
 use crate::http::{self, refusal, wire};
@@ -39,7 +39,7 @@ enum BridgeError {
 
 pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let failed = |text: String| Attempt::Done(Reply::text(500, text));
-    let view = match current(host, request.deadline).await {
+    let view = match confirmed_view(host, request.deadline).await {
         Ok(view) => view,
         Err(reason) => return Attempt::Unserved(reason),
     };
@@ -74,7 +74,7 @@ pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         _ => Err(BridgeError::NotRunning),
     };
     match command {
-        Ok(command) => proposed(host.write(command, request.deadline).await).map(|outcome| match outcome {
+        Ok(command) => proposal_attempt(host.write(command, request.deadline).await).map(|outcome| match outcome {
             Outcome::Matched(true) => Reply::empty(200),
             Outcome::Refused(reason) => Reply::text(500, refusal::text(&reason)),
             _ => Reply::text(500, "the bridge has changed meanwhile: try again"),

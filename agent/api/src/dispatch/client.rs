@@ -3,10 +3,10 @@
 use crate::call::Reply;
 use crate::forward::{RequestContext, Wait, forward_to, servers, servers_from_leader, try_each};
 use crate::host::{Attempt, Host};
-use crate::http::acl::stranger;
+use crate::http::acl::token_error;
 use crate::http::meta::{CUT_OFF_AGE, LAST_CONTACT, ResponseMeta};
 use crate::http::route::Permission;
-use crate::http::wan::is_unreached;
+use crate::http::wan::is_datacenter_unreachable;
 use crate::rpc::Failed;
 use crate::{authorize, wan};
 use lictor_base::sync::lock;
@@ -40,7 +40,7 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     }
     // Boxed, so that this rare case does not make every waiting query larger.
     match Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await {
-        Err(error) => Attempt::Done(stranger(error, request.route.permission)),
+        Err(error) => Attempt::Done(token_error(error, request.route.permission)),
         Ok(None) if host.speakers().config().down == DownPolicy::Deny => Attempt::Done(Reply::text(403, UNCONFIRMED)),
         Ok(_) => attempt,
     }
@@ -58,7 +58,7 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
             unserved => return Ok(unserved),
         };
         // Another server may reach that datacenter.
-        if is_unreached(&reply) {
+        if is_datacenter_unreachable(&reply) {
             let _ = unreachable_reply.set(reply);
             return Err(Failed::NotSent);
         }

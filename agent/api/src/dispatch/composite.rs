@@ -2,8 +2,8 @@
 //! defaults, and the authorization of a connection.
 
 use super::topics;
-use crate::acl::Speaker;
-use crate::call::{Act, Blocking, Call, Composite, Method, Params, Plan, Read, Reply, Subject};
+use crate::acl::Caller;
+use crate::call::{AgentAction, Blocking, Call, Composite, Method, Params, Plan, Read, Reply, Subject};
 use crate::dispatch;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, agent_options, sleep, unless};
@@ -34,7 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn respond<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
-    caller: &Speaker,
+    caller: &Caller,
     composite: Composite,
 ) -> Attempt<Reply> {
     Attempt::Done(match composite {
@@ -163,7 +163,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                     let is_enabled = proxy.expose.checks && registered.kind == ServiceKind::ConnectProxy;
                     if required && is_enabled != proxy.exposed_checks.is_some() {
                         let change = Change::InheritExposedChecks { proxy: registered.id.clone(), is_enabled };
-                        host.act(Act::Local(Box::new(change)), host.now() + READ_TIMEOUT).await;
+                        host.act(AgentAction::Local(Box::new(change)), host.now() + READ_TIMEOUT).await;
                     }
                 }
                 // Servers of earlier releases have neither the route nor any entries.

@@ -5,7 +5,7 @@
 
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT, escape};
-use crate::forward::{RequestContext, Wait, current, repeat};
+use crate::forward::{RequestContext, Wait, confirmed_view, with_retries};
 use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use crate::http::route::Route;
 use crate::http::{Context, session};
@@ -76,8 +76,8 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
             return Some(Attempt::Done(reply));
         }
         let confirm =
-            || async { current(host, host.now() + TIMEOUT).await.map_or_else(Attempt::Unserved, Attempt::Done) };
-        match repeat(host, 0, Operation::Read, confirm).await.map(|view| phase(&view?.store)) {
+            || async { confirmed_view(host, host.now() + TIMEOUT).await.map_or_else(Attempt::Unserved, Attempt::Done) };
+        match with_retries(host, 0, Operation::Read, confirm).await.map(|view| phase(&view?.store)) {
             Ok(Some(Phase::Running | Phase::Holding)) => {}
             Ok(_) if is_read => continue,
             Ok(_) | Err(_) => return Some(Attempt::Lost),

@@ -7,7 +7,7 @@ use super::serve;
 use crate::ca::authority::Key;
 use crate::call::{Call, LeafRead, Method, Params, Reply};
 use crate::host::{Host, sleep, unless};
-use crate::http::connect::{read_signed, signing_call};
+use crate::http::connect::{read_signed, signing_request};
 use crate::http::{answer, wire};
 use crate::state::State;
 use crate::state::leaves::{CachedLeaf, Hosts, RootsVersion};
@@ -93,7 +93,7 @@ async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Option<Hosts>)
     let reply = next_response(host, ROOTS, "", &mut Cursor::new(RETRY)).await;
     let roots = RootsVersion { index: reply.index().filter(|_| reply.status == 200).ok_or(reply)?, seen };
     let key = host.generate_key().map_err(|error| Reply::text(500, error.to_string()))?;
-    let request = signing_call(&read.service, &key.public, read.token.reveal());
+    let request = signing_request(&read.service, &key.public, read.token.reveal());
     let (leaf, life) = read_signed(serve(host, &request).await.0)?;
     let issued = host.now();
     // Renewal is up to an eighth earlier, at random, so that agents that started together do not all renew at once.

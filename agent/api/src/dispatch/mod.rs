@@ -19,11 +19,11 @@ pub mod troubles;
 mod verify;
 pub mod write;
 
-use crate::acl::Who;
+use crate::acl::Principal;
 use crate::authorize::{self, Grant};
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::{
-    Placement, RequestContext, Wait, deadline, forward_to_leader, given_up, outcome_unknown, place,
+    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, unserved_response,
     with_blocking_retries,
 };
 use crate::host::{Attempt, Host, Operation};
@@ -44,7 +44,7 @@ const BATCHED_RESULT_MAX: usize = 1 << 20;
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
 /// Whether the client of a request is authorized for its route now.
-pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
+pub async fn is_route_authorized<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
     let request = RequestContext::new(host, call, route, rest);
     authorize::route(host, host.view(), &request).await.is_ok()
@@ -71,7 +71,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
             let reply = match request.over_rate(host) {
                 Some(refusal) => refusal,
-                None => dispatch(host, &request).await.unwrap_or_else(given_up),
+                None => dispatch(host, &request).await.unwrap_or_else(unserved_response),
             };
             (translate::translated(host, call, reply), Some(route))
         }
@@ -152,8 +152,8 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
 fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
     // Large transactions need a token, because error messages quote their keys at several times their size.
     let has_access = || {
-        let caller = authorize::identify_here(host, &host.view(), call.secret());
-        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Who::Anonymous)
+        let caller = authorize::identify_locally(host, &host.view(), call.secret());
+        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Principal::Anonymous)
     };
     call.body.len() <= body.max(host.facts())
         || body == Body::KvValue

@@ -1,6 +1,6 @@
 //! A server's responses about monitors and minimums.
 
-use crate::acl::Speaker;
+use crate::acl::Caller;
 use crate::call::{Call, Reply};
 use crate::host::Host;
 use crate::http::acl::FILTERED;
@@ -23,7 +23,7 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
     let node =
         node.map(folded).filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), node));
     let Some(node) = node else { return Response::NotReady };
-    let caller = authorize::identify_here(host, &view, report.token.reveal());
+    let caller = authorize::identify_locally(host, &view, report.token.reveal());
     let mut tally = state.monitoring().tally();
     tally.set_epoch(view.epoch);
     match caller {
@@ -52,7 +52,7 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
     )
 }
 
-pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
+pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
     let view = host.view();
     let permissions = Noting::new(&caller.may);
     let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));

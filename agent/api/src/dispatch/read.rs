@@ -1,10 +1,10 @@
 //! Executes a read from this agent's own state.
 
 use super::blocking;
-use crate::acl::Speaker;
+use crate::acl::Caller;
 use crate::authorize;
 use crate::call::{Consistency, Read, Reply, Subject};
-use crate::forward::{CALL_TIMEOUT, RequestContext, trusted};
+use crate::forward::{CALL_TIMEOUT, RequestContext, consistent_view};
 use crate::host::{Attempt, Host};
 use crate::http::answer::{self, Freshness};
 use crate::http::staleness::AgeLimits;
@@ -22,12 +22,12 @@ pub(super) async fn read<H: Host>(
     host: &H,
     view: Arc<View>,
     mut read: Read,
-    caller: &Speaker,
+    caller: &Caller,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     // A blocking query may have used up its deadline at another server.
     let deadline = if read.blocking.is_some() { host.now() + CALL_TIMEOUT } else { request.deadline };
-    let view = match trusted(host, view, read.consistency, deadline).await {
+    let view = match consistent_view(host, view, read.consistency, deadline).await {
         Ok(view) => view,
         Err(reason) => return Attempt::Unserved(reason),
     };
@@ -87,7 +87,7 @@ async fn respond<H: Host>(
     read: &Read,
     found: &Found,
     is_shared: bool,
-    caller: &Speaker,
+    caller: &Caller,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     let mut freshness = Freshness::of(&found.view, host.now());

@@ -1,7 +1,7 @@
 //! Responses about the WAN pool, replication, and all datacenters at once.
 
 use super::keys;
-use crate::acl::Speaker;
+use crate::acl::Caller;
 use crate::call::{Call, Reply, WanTopic};
 use crate::dispatch;
 use crate::forward::RequestContext;
@@ -15,7 +15,7 @@ use std::pin::Pin;
 pub(crate) async fn respond<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
-    caller: &Speaker,
+    caller: &Caller,
     topic: WanTopic,
 ) -> Attempt<Reply> {
     let status = federation(host).map(|federation| federation.status(host.now())).unwrap_or_default();
@@ -25,7 +25,7 @@ pub(crate) async fn respond<H: Host>(
         WanTopic::Members => agent::members::in_wan,
         WanTopic::Identity => agent::identity::with_wan,
         WanTopic::Datacenters => wan::datacenters,
-        WanTopic::Coordinates => coordinate::in_wan,
+        WanTopic::Coordinates => coordinate::wan_coordinates,
         WanTopic::Replication => wan::replication_status,
     };
     let view = host.view();

@@ -5,7 +5,7 @@
 //! complete.
 
 use super::serve_route;
-use crate::acl::{May, Who};
+use crate::acl::{Permissions, Principal};
 use crate::authorize;
 use crate::call::{Call, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
@@ -55,7 +55,7 @@ pub(super) async fn complete<H: Host>(
     let secret = host.speakers().secret_for(call.secret());
     let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
-        Err(_) => (Who::Anonymous, May::nothing()),
+        Err(_) => (Principal::Anonymous, Permissions::nothing()),
     };
     let active = conditions.active(host.now());
     let noting = Noting::new(&permissions);
@@ -141,7 +141,7 @@ fn no_leader_trouble<H: Host>(
     host: &H,
     response: Option<ResponseMeta>,
     active: &[Active],
-    permissions: &May,
+    permissions: &Permissions,
 ) -> Option<WireTrouble> {
     let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
     let has_leader = match response {
@@ -182,8 +182,8 @@ fn of_members(local: &LocalView, own_id: Uuid, permissions: &dyn Authorizer) -> 
 /// Why the list may be incomplete. `is_filtered`: this agent has left something out.
 fn visibility_gaps(
     response: Option<ResponseMeta>,
-    who: &Who,
-    permissions: &May,
+    who: &Principal,
+    permissions: &Permissions,
     is_filtered: bool,
 ) -> Vec<WireTrouble> {
     let Some(meta) = response else {
@@ -204,7 +204,9 @@ fn visibility_gaps(
     // A client without a token does not learn whether anything is hidden, only that it may be.
     let reads_all = permissions.reads_all(Resource::Node) && permissions.reads_all(Resource::Service);
     let hidden = match who {
-        Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
+        Principal::Anonymous => {
+            (!reads_all).then_some("The request has no token, and may not read all nodes and services.")
+        }
         _ => (is_filtered || meta.is_filtered).then_some("There are troubles that this token may not read."),
     };
     found.extend(hidden.map(|output| {

@@ -1,8 +1,8 @@
 //! Executes the plans that change the catalog or this agent.
 
-use crate::acl::{self, Speaker};
+use crate::acl::{self, Caller};
 use crate::authorize::{self, Filtered, Grant, execute};
-use crate::call::{Act, Call, Reply, WriteAnswer};
+use crate::call::{AgentAction, Call, Reply, WriteAnswer};
 use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};
 use crate::host::{Attempt, Host};
 use crate::http::{self, answer, keyring};
@@ -21,8 +21,8 @@ const DISK_HOLD: Duration = Duration::from_secs(3);
 /// Authorizes all actions, then has the agent perform them in order until one fails.
 pub(super) async fn act<H: Host>(
     host: &H,
-    acts: Vec<Act>,
-    caller: &Speaker,
+    acts: Vec<AgentAction>,
+    caller: &Caller,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Err(refusal) = acts.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission)) {
@@ -30,7 +30,7 @@ pub(super) async fn act<H: Host>(
     }
     let mut result = Attempt::Done(Reply::empty(200));
     for act in acts {
-        result = acted(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), request.call);
+        result = action_response(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), request.call);
         if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
             break;
         }
@@ -39,7 +39,7 @@ pub(super) async fn act<H: Host>(
 }
 
 /// Converts the result of an action of this agent into a response.
-pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
+pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
     let pretty = http::pretty(facts, call);
     Attempt::Done(match answer {
         Answer::Local(result) => answer::local_reply(result),
@@ -53,7 +53,7 @@ pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
         Answer::Upgrade(status) => Reply::json(http::wire::shown(&status, pretty)),
         Answer::Recovery(Err(reason)) => Reply::text(409, reason.to_string()),
         Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
-        Answer::Keys { listed, holders } => keyring::told(&holders, listed, facts, call),
+        Answer::Keys { listed, holders } => keyring::keyring_response(&holders, listed, facts, call),
         Answer::Unserved(reason) => return Attempt::Unserved(reason),
         Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
             Reply::text(500, "the agent did not answer in time; look at its state before trying again")
@@ -67,7 +67,7 @@ pub(super) async fn write<H: Host>(
     mut command: Command,
     grant: Grant,
     response_kind: WriteAnswer,
-    caller: &Speaker,
+    caller: &Caller,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Some(reply) = wan::write_at_primary(host, request, &command).await {
@@ -77,7 +77,7 @@ pub(super) async fn write<H: Host>(
         if let Err(refusal) = authorize::bootstrap_reset(host, command) {
             return Attempt::Done(refusal);
         }
-        acl::draw(command, || host.secret());
+        acl::generate_ids(command, || host.secret());
     }
     if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
         intention.id = host.secret().to_string();

@@ -66,7 +66,7 @@ pub fn place_write(view: &View) -> Placement {
 ///
 /// # Errors
 /// [`Unserved::NoLeader`]: retry at the new leader.
-pub const fn still_leads(view: &View) -> Result<(), Unserved> {
+pub const fn ensure_leader(view: &View) -> Result<(), Unserved> {
     if view.leading { Ok(()) } else { Err(Unserved::NoLeader) }
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
 
 /// A view that satisfies `consistency`: the given one for a stale read or under the leader's lease, and otherwise one
 /// that a quorum has confirmed.
-pub async fn trusted<H: Host>(
+pub async fn consistent_view<H: Host>(
     host: &H,
     view: Arc<View>,
     consistency: Consistency,
@@ -88,15 +88,15 @@ pub async fn trusted<H: Host>(
     if consistency == Consistency::Stale || (consistency == Consistency::Default && leased) {
         return Ok(view);
     }
-    let view = current(host, deadline).await?;
-    still_leads(&view).map(|()| view)
+    let view = confirmed_view(host, deadline).await?;
+    ensure_leader(&view).map(|()| view)
 }
 
 /// This server's view, once it has applied everything that was committed before this call (Raft's ReadIndex).
 ///
 /// # Errors
 /// [`Unserved`] if no majority responds in time.
-pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
+pub async fn confirmed_view<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
     let index = match host.read_index(deadline).await {
         Answer::ReadAt(index) => index,
         Answer::Unserved(reason) => return Err(reason),
@@ -120,7 +120,7 @@ pub(crate) async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<
     let age = view.age(host.now());
     if age > max_age
         && view.leader.is_some()
-        && let Ok(view) = current(host, host.now() + QUORUM_TIMEOUT).await
+        && let Ok(view) = confirmed_view(host, host.now() + QUORUM_TIMEOUT).await
     {
         return Ok((view, Duration::ZERO));
     }

@@ -1,6 +1,6 @@
 //! What a leader does before a planned stop.
 
-use crate::call::Act;
+use crate::call::AgentAction;
 use crate::host::Host;
 use lictor_core::effect::Answer;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub async fn hand_over<H: Host>(host: &H) {
         return;
     }
     let deadline = host.now() + TIMEOUT;
-    let has_begun = host.act(Act::TransferLeadership(None), deadline).await == Answer::Transferred;
+    let has_begun = host.act(AgentAction::TransferLeadership(None), deadline).await == Answer::Transferred;
     let deposed = host.now();
     while has_begun && host.now() < deadline {
         if host.view().heard > deposed && !host.view().leading {

@@ -70,7 +70,7 @@ impl RetryState {
 }
 
 /// The result of a proposal.
-pub fn proposed(response: Answer) -> Attempt<Outcome> {
+pub fn proposal_attempt(response: Answer) -> Attempt<Outcome> {
     match response {
         Answer::Applied(outcome) => Attempt::Done(outcome),
         other => not_applied(&other),
@@ -78,7 +78,7 @@ pub fn proposed(response: Answer) -> Attempt<Outcome> {
 }
 
 /// The response to a request that no server served within the hold time.
-pub fn given_up(reason: Unserved) -> Reply {
+pub fn unserved_response(reason: Unserved) -> Reply {
     match reason {
         Unserved::Busy => Reply::text(429, reason.to_string()),
         Unserved::NoLeader | Unserved::Unreachable => Reply::text(500, Unserved::NoLeader.to_string()),
@@ -96,7 +96,7 @@ pub fn outcome_unknown() -> Reply {
 }
 
 /// Repeats an attempt until it succeeds or is given up; `Ok(None)`: the outcome is unknown.
-pub async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
+pub async fn with_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
     operation: Operation,
@@ -105,7 +105,7 @@ pub async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
     with_blocking_retries(host, hops, operation, None, attempt).await
 }
 
-/// As [`repeat`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
+/// As [`with_retries`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
 pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
@@ -147,7 +147,7 @@ pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::forward::still_leads;
+    use crate::forward::ensure_leader;
     use lictor_core::view::View;
 
     fn after(retry: &mut RetryState, now: u64, attempt: Attempt<()>) -> String {
@@ -184,8 +184,8 @@ mod tests {
 
     #[test]
     fn a_deposed_leader_shows_nothing_before_its_successor_does() {
-        assert_eq!(still_leads(&View { leading: true, ..View::default() }), Ok(()));
-        assert_eq!(still_leads(&View { caught_up: true, ..View::default() }), Err(Unserved::NoLeader));
+        assert_eq!(ensure_leader(&View { leading: true, ..View::default() }), Ok(()));
+        assert_eq!(ensure_leader(&View { caught_up: true, ..View::default() }), Err(Unserved::NoLeader));
     }
 
     #[test]

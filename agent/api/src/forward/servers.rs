@@ -45,7 +45,11 @@ pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
 
 /// The servers to forward to for this placement; `None` if the request is served here. A client agent always forwards,
 /// and tries the presumed leader first.
-pub fn elsewhere<H: Host>(host: &H, placement: Placement, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
+pub fn forwarding_targets<H: Host>(
+    host: &H,
+    placement: Placement,
+    hops: u8,
+) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
         return Ok(Some(servers_from_leader(host)));
     }
@@ -144,14 +148,14 @@ pub(crate) async fn forward_to_leader<H: Host>(
 }
 
 /// Whether the leader, or this server's ability to serve, differs between two views. Held requests then retry.
-pub fn other_leadership(old: &View, new: &View) -> bool {
+pub fn leadership_differs(old: &View, new: &View) -> bool {
     let leadership =
         |view: &View| (view.leader.as_ref().map(|leader| leader.rpc), view.leading, view.epoch, view.caught_up);
     leadership(old) != leadership(new)
 }
 
 /// Whether the live servers differ between two views.
-pub fn other_servers(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
+pub fn servers_differ(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
     let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
     !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)
 }

@@ -8,9 +8,9 @@ pub(crate) use timing::await_store;
 #[doc(hidden)]
 pub use timing::{sleep, unless};
 
-use crate::acl::{Issuers, Speakers};
+use crate::acl::{Issuers, TokenResolver};
 use crate::ca::intermediate;
-use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
+use crate::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use crate::hub::{Found, Thresholds, Unheard};
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use crate::state::State;
@@ -46,7 +46,7 @@ pub trait Host: Sync {
     fn unix_ms(&self) -> u64;
 
     /// Resolves tokens, and holds the agent's own.
-    fn speakers(&self) -> &Speakers;
+    fn speakers(&self) -> &TokenResolver;
 
     /// A random id that cannot be guessed.
     fn secret(&self) -> Uuid;
@@ -84,7 +84,7 @@ pub trait Host: Sync {
     fn read_index(&self, deadline: Instant) -> impl Future<Output = Answer> + Send;
 
     /// Has this agent perform an action.
-    fn act(&self, act: Act, deadline: Instant) -> impl Future<Output = Answer> + Send;
+    fn act(&self, act: AgentAction, deadline: Instant) -> impl Future<Output = Answer> + Send;
 
     /// Waits until [`Host::view`] has applied this index; `false` when the deadline comes first.
     fn reach(&self, index: Index, deadline: Instant) -> impl Future<Output = bool> + Send;

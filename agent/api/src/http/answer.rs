@@ -12,9 +12,9 @@ use lictor_catalog::query::Linked;
 use lictor_catalog::store::Acl;
 use lictor_catalog::{Index, MeshQuery, Outcome, Query, Refusal, TxnFailure, TxnFault};
 use lictor_config::facts::Facts;
-use lictor_core::order::{Prospect, Reloaded};
+use lictor_core::order::{RecoveryPlan, Reloaded};
 use lictor_core::view::View;
-use lictor_gossip::{EVENT_MAX, NotFired, UserEvent};
+use lictor_gossip::{EVENT_MAX, FireError, UserEvent};
 use lictor_local::Refused;
 use serde::Serialize;
 use std::borrow::Cow;
@@ -317,18 +317,18 @@ pub fn local_reply(result: Result<(), Refused>) -> Reply {
 
 /// The reply to a request to fire a user event.
 #[must_use]
-pub fn fired(result: Result<Arc<UserEvent>, NotFired>, pretty: bool) -> Reply {
+pub fn fired(result: Result<Arc<UserEvent>, FireError>, pretty: bool) -> Reply {
     match result {
         Ok(event) => Reply::json(wire::fired(&event, pretty)),
-        Err(NotFired::TooLarge { .. }) => event_too_large(),
+        Err(FireError::TooLarge { .. }) => event_too_large(),
         Err(why) => {
             let status = match why {
-                NotFired::NoName
-                | NotFired::TagWithoutService
-                | NotFired::Filter { .. }
-                | NotFired::TooLarge { .. } => 400,
-                NotFired::TooMany => 429,
-                NotFired::Leaving => 500,
+                FireError::NoName
+                | FireError::TagWithoutService
+                | FireError::Filter { .. }
+                | FireError::TooLarge { .. } => 400,
+                FireError::TooMany => 429,
+                FireError::Leaving => 500,
             };
             Reply::text(status, why.to_string())
         }
@@ -346,7 +346,7 @@ pub fn act_reply<E: std::fmt::Display>(result: Result<(), E>) -> Reply {
 
 /// What a recovery would do, or has done.
 #[must_use]
-pub fn recovery(prospect: &Prospect, pretty: bool) -> Reply {
+pub fn recovery(prospect: &RecoveryPlan, pretty: bool) -> Reply {
     Reply::json(wire::shown(prospect, pretty))
 }
 

@@ -266,13 +266,13 @@ impl<'a> ServerInfo<'a> {
 
 /// The combined health of the servers, as their leader sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tally {
+pub struct HealthSummary {
     pub healthy: bool,
     /// Number of voters that may fail before the cluster loses its quorum.
     pub failure_tolerance: usize,
 }
 
-impl Tally {
+impl HealthSummary {
     pub fn of(servers: &[Server]) -> Self {
         Self::count(servers.iter().map(|server| (server, server.health.is_some_and(|health| health.healthy))))
     }
@@ -291,7 +291,7 @@ pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
         context.view.servers.iter().map(|server| ServerInfo::of(context, server, context.unix_ms)).collect();
     let voters = servers.iter().filter(|info| info.server.voter);
     let each = servers.iter().map(|info| (info.server, info.healthy));
-    let Tally { healthy, failure_tolerance } = Tally::count(each);
+    let HealthSummary { healthy, failure_tolerance } = HealthSummary::count(each);
     let term = context.view.epoch;
     match report {
         Report::Health => {

@@ -19,7 +19,7 @@ use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
 use lictor_config::Options;
-use lictor_config::signing::{self as settings, BadSigning, CaSettings};
+use lictor_config::signing::{self as settings, CaConfigError, CaSettings};
 use lictor_config::vault::VaultSettings;
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
@@ -43,7 +43,7 @@ pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
 }
 
 /// As [`roots`], for agents, which have them cached.
-pub fn kept_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn cached_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     roots_as(context, call, Form::Kept)
 }
 
@@ -98,7 +98,7 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
             let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
             let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;
             if super::wan::is_federated(context) {
-                rotation::suits_secondaries(active, &update).map_err(invalid)?;
+                rotation::check_path_lengths(active, &update).map_err(invalid)?;
             }
             Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)))
         }
@@ -107,9 +107,9 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     Ok(Plan::Write(command, WriteAnswer::Empty))
 }
 
-fn settings_error(problem: BadSigning) -> Reply {
+fn settings_error(problem: CaConfigError) -> Reply {
     match problem {
-        BadSigning::Field(field) => decode_error(field),
+        CaConfigError::Field(field) => decode_error(field),
         problem => Reply::text(500, format!("error configuring provider: {problem}")),
     }
 }
@@ -136,7 +136,7 @@ pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 /// Builds the request that [`sign`] handles.
-pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
+pub fn signing_request(service: &str, public_key: &[u8], token: &str) -> Call {
     let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
     let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
     Call { body: body.to_string().into(), token: token.to_owned(), ..call }

@@ -1,23 +1,23 @@
 //! `/v1/event/...`: fires user events, and lists or waits for those that this agent has received.
 
 use super::{Context, options, require_name};
-use crate::acl::May;
-use crate::call::{Act, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
-use lictor_gossip::Announcement;
+use crate::acl::Permissions;
+use crate::call::{AgentAction, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
+use lictor_gossip::EventRequest;
 
 /// The body is the raw payload.
 pub fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let name = require_name(name, "Missing name")?;
     options::here(context, call)?;
     let filter = |name| call.params.get(name).unwrap_or_default().to_owned();
-    let announcement = Announcement {
+    let announcement = EventRequest {
         name,
         payload: call.body.to_vec(),
         node_filter: filter("node"),
         service_filter: filter("service"),
         tag_filter: filter("tag"),
     };
-    Ok(Plan::Act(Act::Fire(Box::new(announcement))))
+    Ok(Plan::Act(AgentAction::Fire(Box::new(announcement))))
 }
 
 /// The latest events, all or those with a name, oldest first. The index is derived from the id of the last one and does
@@ -28,5 +28,5 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     let encoding = Encoding { pretty: super::pretty(context.facts, call), ..Encoding::default() };
     let subject = Subject::Events { name };
     let consistency = Consistency::Stale;
-    Ok(Plan::Read(Read { subject, encoding, consistency, blocking, may: May::default() }))
+    Ok(Plan::Read(Read { subject, encoding, consistency, blocking, may: Permissions::default() }))
 }

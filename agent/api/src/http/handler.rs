@@ -2,7 +2,7 @@
 
 use super::acl;
 use super::route::Permission;
-use crate::acl::Speaker;
+use crate::acl::Caller;
 use crate::call::{Call, Plan, Reply};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer;
@@ -25,7 +25,7 @@ pub struct Context<'a> {
     /// The time of day as Unix time in ms.
     pub unix_ms: u64,
     /// The caller: its identity and permissions.
-    pub speaker: &'a Speaker,
+    pub speaker: &'a Caller,
 }
 
 impl<'a> Context<'a> {

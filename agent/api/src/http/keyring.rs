@@ -3,13 +3,13 @@
 use super::handler::parse_body;
 use super::openapi::body::GossipKey;
 use super::{Context, options, wan, wire};
-use crate::call::{Act, Call, Method, Plan, Reply, WanTopic};
+use crate::call::{AgentAction, Call, Method, Plan, Reply, WanTopic};
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
 use lictor_base::json::Object;
 use lictor_config::facts::Facts;
-use lictor_core::effect::Holder;
-use lictor_gossip::{Key, KeyOrder};
+use lictor_core::effect::KeyringReport;
+use lictor_gossip::{Key, KeyringOperation};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -42,14 +42,14 @@ pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
         return Ok(wan::topic(WanTopic::Keys));
     }
     options::here(context, call)?;
-    Ok(Plan::Act(Act::Keys(order(call, std::slice::from_ref(&context.facts.config.datacenter))?)))
+    Ok(Plan::Act(AgentAction::Keys(parse_operation(call, std::slice::from_ref(&context.facts.config.datacenter))?)))
 }
 
 /// Parses the key operation of a request. `datacenters` only appear in error texts.
-pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Reply> {
+pub(crate) fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOperation, Reply> {
     relay_factor(call)?;
     if call.method == Method::Get {
-        return Ok(KeyOrder::List);
+        return Ok(KeyringOperation::List);
     }
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
@@ -62,9 +62,9 @@ pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Rep
         error_reply(&pools.map(problem).collect::<Vec<_>>())
     })?;
     Ok(match call.method {
-        Method::Post => KeyOrder::Install(key),
-        Method::Delete => KeyOrder::Remove(key),
-        _ => KeyOrder::Use(key),
+        Method::Post => KeyringOperation::Install(key),
+        Method::Delete => KeyringOperation::Remove(key),
+        _ => KeyringOperation::Use(key),
     })
 }
 
@@ -99,32 +99,34 @@ fn error_reply(errors: &[String]) -> Reply {
 }
 
 /// The results of a key operation at the members of one datacenter, or why it could not be reached.
-pub(crate) struct Pool {
+pub(crate) struct PoolResults {
     pub(crate) datacenter: String,
-    pub(crate) holders: Result<Vec<Holder>, String>,
+    pub(crate) holders: Result<Vec<KeyringReport>, String>,
 }
 
-impl Pool {
+impl PoolResults {
     pub(crate) fn is_complete(&self) -> bool {
         self.holders.as_ref().is_ok_and(|holders| holders.iter().all(|holder| holder.keys.is_ok()))
     }
 }
 
 /// The response to a key operation: the keys if `listed`, an empty body otherwise, or the members that failed.
-pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Reply {
-    let own = Pool { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
-    of_datacenters(&[own], listed, facts, call)
+pub fn keyring_response(holders: &[KeyringReport], listed: bool, facts: &Facts, call: &Call) -> Reply {
+    let own = PoolResults { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
+    merged_response(&[own], listed, facts, call)
 }
 
-/// As [`told`]. A list leaves out the datacenters that could not be reached, and names them in a header.
-pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: &Call) -> Reply {
+/// As [`keyring_response`]. A list leaves out the datacenters that could not be reached, and names them in a header.
+pub(crate) fn merged_response(pools: &[PoolResults], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
     let servers = reached.clone().flat_map(|(datacenter, holders)| {
-        let in_wan =
-            move |holder: &Holder| Holder { name: format!("{}.{datacenter}", holder.name).into(), ..holder.clone() };
+        let in_wan = move |holder: &KeyringReport| KeyringReport {
+            name: format!("{}.{datacenter}", holder.name).into(),
+            ..holder.clone()
+        };
         holders.iter().filter(|holder| holder.is_server).map(in_wan)
     });
-    let servers: Vec<Holder> = servers.collect();
+    let servers: Vec<KeyringReport> = servers.collect();
     let has_wan = !call.params.has("local-only") && (!facts.config.server || facts.config.ports.serf_wan.is_some());
     let wan = has_wan.then_some((true, facts.config.datacenter.as_str(), &servers));
     let rings: Vec<_> =
@@ -146,7 +148,7 @@ pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: 
     wan::with_missing(reply, missing.map(|(datacenter, _)| datacenter))
 }
 
-fn member_errors(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
+fn member_errors(wan: bool, datacenter: &str, holders: &[KeyringReport]) -> Vec<String> {
     let mut lines: Vec<_> =
         holders.iter().filter_map(|holder| Some(format!("{}: {}", holder.name, holder.keys.as_ref().err()?))).collect();
     if !lines.is_empty() {
@@ -156,7 +158,7 @@ fn member_errors(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String>
     lines
 }
 
-fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Keyring {
+fn ring(wan: bool, datacenter: &str, holders: &[KeyringReport]) -> Keyring {
     let mut keys = BTreeMap::new();
     let mut primary_keys = BTreeMap::new();
     for (offset, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {

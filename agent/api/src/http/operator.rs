@@ -1,7 +1,7 @@
 //! `/v1/operator/...`: inspecting and changing the cluster.
 
 use super::{Context, options, wire};
-use crate::call::{Act, Call, Method, Plan, Reply};
+use crate::call::{AgentAction, Call, Method, Plan, Reply};
 use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::upgrade::UpgradeOrder;
@@ -79,7 +79,7 @@ pub fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     };
     let (what, name) = if let Some(id) = id { ("id", id) } else { ("address", address.unwrap_or_default()) };
     let missing = || Reply::text(500, format!("{what} {name:?} was not found in the Raft configuration"));
-    found.map(|id| Plan::Act(Act::RemoveServer(id))).ok_or_else(missing)
+    found.map(|id| Plan::Act(AgentAction::RemoveServer(id))).ok_or_else(missing)
 }
 
 /// Hands leadership to the server with `?id=`, or to the best one.
@@ -88,7 +88,7 @@ pub fn transfer_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
     let id = call.params.get("id").filter(|id| !id.is_empty());
     let bad = |_bad| Reply::text(400, format!("Invalid id {:?}: it must be a server's UUID", id.unwrap_or_default()));
     let to = id.map(str::parse::<Uuid>).transpose().map_err(bad)?;
-    Ok(if context.view.leading { Plan::Act(Act::TransferLeadership(to)) } else { Plan::Leader })
+    Ok(if context.view.leading { Plan::Act(AgentAction::TransferLeadership(to)) } else { Plan::Leader })
 }
 
 /// Reports what a recovery from the loss of most servers would do on this one; a PUT with `?confirm=` carries it out.
@@ -99,7 +99,7 @@ pub fn recover(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         (_, Some(code)) if !code.is_empty() => Some(code.to_owned()),
         _ => return Err(Reply::text(400, "Missing ?confirm with the code that GET shows")),
     };
-    Ok(Plan::Act(Act::Recover(confirm)))
+    Ok(Plan::Act(AgentAction::Recover(confirm)))
 }
 
 /// Shows, holds or finishes an upgrade. The leader does that, unless its release does not know these routes.
@@ -116,5 +116,5 @@ pub(super) fn upgrade(context: &Context<'_>, call: &Call, order: UpgradeOrder) -
             return Err(Reply::text(500, text));
         }
     }
-    Ok(Plan::Act(Act::Upgrade(order)))
+    Ok(Plan::Act(AgentAction::Upgrade(order)))
 }

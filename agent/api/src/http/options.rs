@@ -3,7 +3,7 @@
 use super::staleness::AgeLimits;
 use super::wire::buckets;
 use super::{Context, decode_error, pretty};
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::filter::Filter;
 use crate::call::filter::shape::Fields;
 use crate::call::{Blocking, Call, Consistency, Encoding, Form, Plan, Read, Reply, Subject};
@@ -60,7 +60,7 @@ fn at_once(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding)
     here(context, call)?;
     let encoding = Encoding { pretty: pretty(context.facts, call), gzip: call.gzip, ..encoding };
     let (subject, consistency) = (Subject::Catalog(query), consistency(context, call)?);
-    Ok(Read { subject, encoding, consistency, blocking: None, may: May::default() })
+    Ok(Read { subject, encoding, consistency, blocking: None, may: Permissions::default() })
 }
 
 /// Refuses a call that names another datacenter. One for a known datacenter is forwarded before it reaches a handler.

@@ -16,7 +16,7 @@ use super::answer::{self, Freshness};
 use super::refusal;
 use super::routes::plan;
 use crate::acl::ANYONE;
-use crate::call::{Act, Call, Method, Params, Plan, Read, Reply, Source, Survey};
+use crate::call::{AgentAction, Call, Method, Params, Plan, Read, Reply, Source, Survey};
 use crate::hub;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Check, CheckDefinition, Node, Service, ServiceAddress, Status};
@@ -523,8 +523,8 @@ fn the_agent_shows_what_it_owns() {
 fn the_agent_is_told_what_to_do() {
     let world = &mut World::empty();
     world.facts.config.http_config.block_endpoints.clear();
-    let plans = |text: &str, expected: Act| assert_eq!(world.plan(&call(text)), Plan::Act(expected), "{text}");
-    let local = |change| Act::Local(Box::new(change));
+    let plans = |text: &str, expected: AgentAction| assert_eq!(world.plan(&call(text)), Plan::Act(expected), "{text}");
+    let local = |change| AgentAction::Local(Box::new(change));
     let update =
         |status, output: &str| local(Change::UpdateCheck { id: "a/b".into(), status, output: output.to_owned() });
     plans("PUT /v1/agent/check/pass/a/b?note=fine+so", update(Status::Passing, "fine so"));
@@ -539,10 +539,10 @@ fn the_agent_is_told_what_to_do() {
         "PUT /v1/agent/service/maintenance/web?enable=1",
         local(Change::ServiceMaintenance("web".into(), Some(String::new()))),
     );
-    plans("PUT /v1/agent/join/10.0.0.1:8301", Act::Join(vec!["10.0.0.1:8301".to_owned()]));
-    plans("PUT /v1/agent/leave", Act::Leave);
-    plans("PUT /v1/agent/force-leave/n1?prune", Act::ForceLeave { node: "n1".to_owned(), prune: true });
-    plans("PUT /v1/agent/force-leave/n1.dc1?wan", Act::ForceLeave { node: "n1".to_owned(), prune: false });
+    plans("PUT /v1/agent/join/10.0.0.1:8301", AgentAction::Join(vec!["10.0.0.1:8301".to_owned()]));
+    plans("PUT /v1/agent/leave", AgentAction::Leave);
+    plans("PUT /v1/agent/force-leave/n1?prune", AgentAction::ForceLeave { node: "n1".to_owned(), prune: true });
+    plans("PUT /v1/agent/force-leave/n1.dc1?wan", AgentAction::ForceLeave { node: "n1".to_owned(), prune: false });
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::openapi::body as b;
 use super::registration::{self, Bad};
 use super::session::{self, SessionIdError};
 use super::{Context, answer, lock, options, parse_body_with, refusal, wire};
-use crate::acl::{self, Speaker};
+use crate::acl::{self, Caller};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use base64::DecodeError;
 use bytes::Bytes;
@@ -113,7 +113,7 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 }
 
 /// The operations that are denied, or else those that fail in a dry run, so that the client gets all errors at once.
-fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Speaker) -> Vec<TxnFailure> {
+fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Caller) -> Vec<TxnFailure> {
     for op in &mut ops {
         if matches!(op, TxnOp::Look(look) if !may_fail(look, &speaker.may)) {
             *op = TxnOp::Look(TxnLook::KeyOrEmpty(String::new()));
@@ -122,7 +122,7 @@ fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Speaker) -> Vec<TxnFai
     let command = Command::Txn(Txn { fence: None, ops });
     let outcome = match command.permit(store, &speaker.may) {
         Ok(()) => store.dry_run(command).outcome,
-        Err(denied) => acl::refusal(denied, speaker),
+        Err(denied) => acl::denied_outcome(denied, speaker),
     };
     if let Outcome::Txn(Err(failures)) = outcome { failures } else { Vec::new() }
 }

@@ -85,7 +85,7 @@ pub(crate) fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
 }
 
 /// Whether the request has had no effect, because its server does not reach another datacenter.
-pub(crate) fn is_unreached(reply: &Reply) -> bool {
+pub(crate) fn is_datacenter_unreachable(reply: &Reply) -> bool {
     reply.status == 500 && reply.header(MISSING).is_some()
 }
 

@@ -4,7 +4,7 @@ use super::find::{ReadResult, visible_part};
 use super::list::{self, EncodedList, ListRead};
 use super::retained::Retained;
 use super::{Key, is_news, needs_print};
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::{Form, Subject};
 use crate::http::wire::{self, Encoded};
 use bytes::Bytes;
@@ -87,7 +87,7 @@ pub(super) struct Evaluator {
     pub(super) hasher: RandomState,
     pub(super) thresholds: Thresholds,
     lists: Retained<Key, EncodedList>,
-    histories: Retained<(Scope, May, bool), PartHistory>,
+    histories: Retained<(Scope, Permissions, bool), PartHistory>,
 }
 
 impl Evaluator {

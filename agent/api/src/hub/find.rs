@@ -1,7 +1,7 @@
 //! Evaluates and encodes one read from the start.
 
 use super::Found;
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::{Encoding, Subject};
 use crate::http::wire::{self, Encoded};
 use lictor_catalog::acl::{Noting, Resource};
@@ -86,7 +86,7 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Autho
 pub fn find(
     view: &Arc<View>,
     local: &LocalView,
-    (subject, encoding, permissions): (&Subject, &Encoding, &May),
+    (subject, encoding, permissions): (&Subject, &Encoding, &Permissions),
     datacenter: &str,
 ) -> Found {
     let noting = Noting::new(permissions);

@@ -44,7 +44,7 @@ pub use evaluation::{BULK, Evaluated, Evaluation, Thresholds};
 pub use find::find;
 pub use recent::Recent;
 
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::{Blocking, Encoding, Read, Subject};
 use crate::http::wire::Encoded;
 use evaluation::{Evaluator, Outcome};
@@ -74,7 +74,7 @@ pub struct Waiter {
     pub id: WaitId,
     pub subject: Subject,
     pub encoding: Encoding,
-    pub may: May,
+    pub may: Permissions,
     pub min_index: Index,
     pub deadline: Instant,
 }
@@ -124,7 +124,7 @@ pub enum Unheard {
 #[error("too many reads are waiting at this agent already; try again later or wait at another agent")]
 pub struct Full;
 
-type Key = (Subject, Encoding, May);
+type Key = (Subject, Encoding, Permissions);
 
 /// Counters of the hub's work; evaluations and encodes that are missing from `answers` were saved by sharing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -118,11 +118,11 @@ fn key_size(key: &Key) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acl::May;
+    use crate::acl::Permissions;
     use crate::call::Encoding;
 
     fn key(number: usize) -> Key {
-        (Subject::Catalog(Query::KvGet { key: number.to_string() }), Encoding::default(), May::default())
+        (Subject::Catalog(Query::KvGet { key: number.to_string() }), Encoding::default(), Permissions::default())
     }
 
     fn answer(view: &Arc<View>, key: &Key) -> Found {
@@ -139,7 +139,7 @@ mod tests {
         let view = view(0, 0);
         for number in 0..10 {
             let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
-            let key = (Subject::Catalog(query), Encoding::default(), May::default());
+            let key = (Subject::Catalog(query), Encoding::default(), Permissions::default());
             cache.put(key.clone(), &answer(&view, &key), None);
         }
         assert_eq!(cache.found.len(), 3);

@@ -50,7 +50,7 @@ impl Bench {
             id,
             subject,
             encoding,
-            may: May::default(),
+            may: Permissions::default(),
             min_index: Index(min_index),
             deadline: Instant(deadline),
         };
@@ -211,7 +211,7 @@ fn a_part_is_told_by_its_changes_and_follows_what_a_prepared_query_looks_up() {
         let subject = Subject::Part { scope: scope.clone(), since: part.last_change() };
         let min_index = Index(part.fingerprint().expect("a part"));
         let encoding = Encoding::default();
-        let permissions = May::default();
+        let permissions = Permissions::default();
         let deadline = Instant(1000);
         bench
             .hub
@@ -309,7 +309,7 @@ fn one_too_many_is_refused() {
         id: 0,
         subject: Subject::Catalog(get("b")),
         encoding: Encoding::default(),
-        may: May::default(),
+        may: Permissions::default(),
         min_index: Index(1),
         deadline: Instant(9),
     };
@@ -321,7 +321,7 @@ fn one_too_many_is_refused() {
 #[test]
 fn who_waits_for_events_is_answered_by_any_other_last_one() {
     let event = |number: u128, name: &str| {
-        let announcement = lictor_gossip::Announcement { name: name.to_owned(), ..Default::default() };
+        let announcement = lictor_gossip::EventRequest { name: name.to_owned(), ..Default::default() };
         Arc::new(UserEvent { id: Uuid::from_u128(number), time: 1, version: 1, announcement })
     };
     // The index of an event is the XOR of the halves of its id.
@@ -340,7 +340,10 @@ fn who_waits_for_events_is_answered_by_any_other_last_one() {
         let deadline = Instant(1000);
         bench
             .hub
-            .wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers)
+            .wait(
+                Waiter { id, subject, encoding, may: Permissions::default(), min_index, deadline },
+                &mut bench.answers,
+            )
             .expect("room");
     };
     wait(&mut bench, 1, "", 1);
@@ -408,7 +411,10 @@ fn who_waits_for_an_own_service_is_answered_by_any_other_hash() {
         let deadline = Instant(1000);
         bench
             .hub
-            .wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers)
+            .wait(
+                Waiter { id, subject, encoding, may: Permissions::default(), min_index, deadline },
+                &mut bench.answers,
+            )
             .expect("room");
     };
     bench.hub.told(local(&[("a", 1), ("b", 1)]), &mut bench.answers);
@@ -450,7 +456,7 @@ proptest! {
                 let encoding = Encoding::default();
                 let min_index = Index(seen);
                 let deadline = Instant(1000);
-                bench.hub.wait(Waiter { id, subject, encoding, may: May::default(), min_index, deadline }, &mut bench.answers).expect("room");
+                bench.hub.wait(Waiter { id, subject, encoding, may: Permissions::default(), min_index, deadline }, &mut bench.answers).expect("room");
                 waiting = true;
             } else {
                 let service = Service { id: "web".into(), name: "web".into(), port, ..Service::default() };

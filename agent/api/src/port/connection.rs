@@ -1,7 +1,7 @@
 //! A connection to the server port, and the identity of its peer.
 
 use super::PortError;
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::authorize::{self, Filtered};
 use crate::ca::identity::AgentIdentity;
 use crate::cache::rows;
@@ -32,7 +32,7 @@ pub enum Peer {
 
 /// The state of one connection.
 #[derive(Debug)]
-pub struct Caller {
+pub struct PeerConnection {
     pub peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
@@ -45,7 +45,7 @@ pub struct Caller {
     node_token: Mutex<String>,
 }
 
-impl Caller {
+impl PeerConnection {
     pub const fn new(peer: Peer, encrypted: bool) -> Self {
         Self {
             peer,
@@ -165,7 +165,7 @@ impl Caller {
             }
             // The agent learns of an unknown token when it writes its node, and logs that.
             Scope::Node(node) if is_own(node) => Ok(rows::filtered(host, view, scope, token)
-                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &May::nothing()))
+                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &Permissions::nothing()))
                 .without_reachability()),
             _ => Ok(rows::filtered(host, view, scope, token)?),
         }

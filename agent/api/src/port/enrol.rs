@@ -2,7 +2,7 @@
 
 mod tokens;
 
-use crate::acl::jwt::{BadJwt, BadTrust, Claims, Trust};
+use crate::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
 use crate::acl::{Issuers, LoginError, digest};
 use crate::authorize::authorize_node_write;
 use crate::ca::authority::certify_identity;
@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 /// Why an agent gets no certificate or settings.
 #[derive(Debug, thiserror::Error)]
-pub enum NotEnrolled {
+pub enum EnrolmentError {
     #[error("this server gives no certificates to agents: set auto_encrypt.allow_tls on the servers")]
     NoCertificates,
     #[error("this server gives no settings to agents: set auto_config.authorization on the servers")]
@@ -41,9 +41,9 @@ pub enum NotEnrolled {
     #[error("no certificate can be signed for {node:?}: {cause}")]
     Unsigned { node: NodeName, cause: String },
     #[error("auto_config.authorization: {0}")]
-    Trust(#[from] BadTrust),
+    Trust(#[from] JwtConfigError),
     #[error("Failed JWT authorization: {0}")]
-    Introduction(#[from] BadJwt),
+    Introduction(#[from] JwtError),
     #[error("Failed JWT claim assertion: {0}")]
     Assertion(String),
     #[error("no token could be made for the agent: try again")]
@@ -62,7 +62,7 @@ pub enum NotEnrolled {
 }
 
 /// A certificate for a client agent in DER, signed by the cluster's own CA.
-pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
+pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<u8>, EnrolmentError> {
     let (authority, identity) = issuer(host, request)?;
 
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
@@ -75,25 +75,28 @@ pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<
         &request.key,
         host.unix_ms() / 1000,
     )
-    .map_err(|error| NotEnrolled::Unsigned { node: request.node.clone(), cause: error.to_string() })
+    .map_err(|error| EnrolmentError::Unsigned { node: request.node.clone(), cause: error.to_string() })
 }
 
 /// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
-pub fn issuer<H: Host>(host: &H, request: &AskedCertificate) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
+pub fn issuer<H: Host>(
+    host: &H,
+    request: &AskedCertificate,
+) -> Result<(Arc<Authority>, AgentIdentity), EnrolmentError> {
     let config = &host.facts().config;
     let view = host.view();
     if !config.certifies_agents() {
-        return Err(NotEnrolled::NoCertificates);
+        return Err(EnrolmentError::NoCertificates);
     }
     if request.datacenter != config.datacenter {
-        return Err(NotEnrolled::Elsewhere);
+        return Err(EnrolmentError::Elsewhere);
     }
     let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
     // Its root may have been replaced by a restore, and the agent's token deleted.
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());
     }
-    authorize_node_write(host, &view, &request.token, &request.node).map_err(NotEnrolled::Denied)?;
+    authorize_node_write(host, &view, &request.token, &request.node).map_err(EnrolmentError::Denied)?;
     let acl = view.store.acl();
     let token = acl.token_by(&digest(&request.token)).filter(|token| token.accessor != Token::ANONYMOUS);
     // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
@@ -101,7 +104,7 @@ pub fn issuer<H: Host>(host: &H, request: &AskedCertificate) -> Result<(Arc<Auth
         acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &request.node)
     };
     if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
-        return Err(NotEnrolled::NoCredential(request.node.clone()));
+        return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
     let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
@@ -110,7 +113,7 @@ pub fn issuer<H: Host>(host: &H, request: &AskedCertificate) -> Result<(Arc<Auth
 
 /// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
 /// `key` is the primary gossip key.
-pub async fn settings<H: Host>(host: &H, request: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
+pub async fn settings<H: Host>(host: &H, request: &AskedSettings, key: Option<&Key>) -> Result<String, EnrolmentError> {
     settings_for(host, request, None, key).await
 }
 
@@ -120,11 +123,11 @@ pub async fn settings_for<H: Host>(
     request: &AskedSettings,
     machine: Option<Uuid>,
     key: Option<&Key>,
-) -> Result<String, NotEnrolled> {
+) -> Result<String, EnrolmentError> {
     let config = &host.facts().config;
-    let authorization = config.auto_config.authorization.as_ref().ok_or(NotEnrolled::NoSettings)?;
+    let authorization = config.auto_config.authorization.as_ref().ok_or(EnrolmentError::NoSettings)?;
     if request.datacenter != config.datacenter {
-        return Err(NotEnrolled::Elsewhere);
+        return Err(EnrolmentError::Elsewhere);
     }
     let claims = claims(authorization, issuers(host), &request.token, host.unix_ms() / 1000).await?;
     check_assertions(authorization, &claims, &request.node)?;
@@ -169,17 +172,17 @@ async fn claims(
     issuers: Option<&Issuers>,
     jwt: &str,
     unix_s: u64,
-) -> Result<Claims, NotEnrolled> {
-    let Some(issuers) = issuers else { return Ok(Trust::read(&authorization.trust)?.claims(jwt, unix_s)?) };
-    issuers.claims(&Trust::parse(&authorization.trust)?, jwt, unix_s).await.map_err(|error| match error {
+) -> Result<Claims, EnrolmentError> {
+    let Some(issuers) = issuers else { return Ok(JwtValidator::read(&authorization.trust)?.claims(jwt, unix_s)?) };
+    issuers.claims(&JwtValidator::parse(&authorization.trust)?, jwt, unix_s).await.map_err(|error| match error {
         LoginError::Jwt(error) => error.into(),
         LoginError::Busy => Unserved::Busy.into(),
-        error => NotEnrolled::Issuer(error.to_string()),
+        error => EnrolmentError::Issuer(error.to_string()),
     })
 }
 
 /// Checks the claims of an introduction token against the configured assertions for this node name.
-fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
+fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), EnrolmentError> {
     // The name is substituted into a filter expression, so other characters could inject into it.
     let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let holds = |assertion: &&String| {
@@ -187,7 +190,7 @@ fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) 
         is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
     };
     match authorization.assertions.iter().find(|assertion| !holds(assertion)) {
-        Some(assertion) => Err(NotEnrolled::Assertion(assertion.clone())),
+        Some(assertion) => Err(EnrolmentError::Assertion(assertion.clone())),
         None => Ok(()),
     }
 }

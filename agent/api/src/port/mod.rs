@@ -9,12 +9,12 @@ pub mod restore;
 mod submission;
 mod wan;
 
-pub use connection::{Caller, Peer};
+pub use connection::{Peer, PeerConnection};
 
-use crate::acl::Stranger;
+use crate::acl::TokenError;
 use crate::cache::views::{self, Format};
 use crate::dispatch::{monitors, serve_forwarded};
-use crate::forward::{current, status};
+use crate::forward::{confirmed_view, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
@@ -210,7 +210,7 @@ pub enum PortError {
     #[error(transparent)]
     Registration(#[from] registration::Bad),
     #[error(transparent)]
-    Token(#[from] Stranger),
+    Token(#[from] TokenError),
     #[error(transparent)]
     Malformed(#[from] Malformed),
     #[error(transparent)]
@@ -218,7 +218,7 @@ pub enum PortError {
 }
 
 /// Decides whether a caller may use a path, before the body is read.
-pub fn admit<H: ClusterMember>(host: &H, connection: &Caller, path: &str) -> Result<Endpoint, PortError> {
+pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str) -> Result<Endpoint, PortError> {
     let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
     match endpoint {
         // These carry their own credential.
@@ -258,7 +258,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &Caller, path: &str) -> Res
 /// Serves a request that [`admit`] has accepted, and encodes the response.
 pub async fn serve<H: ClusterMember>(
     host: &H,
-    connection: &Caller,
+    connection: &PeerConnection,
     request: Unary,
     body: Bytes,
 ) -> Result<Message, PortError> {
@@ -307,7 +307,7 @@ pub fn with_token<T: DeserializeOwned>(body: &[u8], token: bool) -> Result<(T, S
     if token { decode_request(body) } else { Ok((decode_request(body)?, String::new())) }
 }
 
-fn forwarded(connection: &Caller, body: Bytes) -> Result<Forwarded, Malformed> {
+fn forwarded(connection: &PeerConnection, body: Bytes) -> Result<Forwarded, Malformed> {
     let mut forwarded: Forwarded = decode_request(&body)?;
     if body.len() - forwarded.call.body.len() > HEAD_MAX {
         return Err(Malformed);
@@ -324,12 +324,17 @@ fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
     if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
 }
 
-async fn part<H: Host>(host: &H, connection: &Caller, format: PartFormat, body: &[u8]) -> Result<Bytes, PortError> {
+async fn part<H: Host>(
+    host: &H,
+    connection: &PeerConnection,
+    format: PartFormat,
+    body: &[u8],
+) -> Result<Bytes, PortError> {
     let request = match format {
         PartFormat::FirstLayout => AskedPart::without_token(decode_request(body)?, None),
         PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
     };
-    let view = if request.current { current(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
+    let view = if request.current { confirmed_view(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
     let rows = connection.rows(host, &*caught_up(view)?, &request)?;
     let rows = if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows };
     Ok(rows.encode(request.known))

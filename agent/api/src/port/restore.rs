@@ -1,10 +1,10 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
-use crate::authorize::{self, By, submit, submit_for_client};
+use crate::authorize::{self, Submitter, submit, submit_for_client};
 use crate::call::{Call, Method, Params, Reply};
 use crate::conditions::accessors;
 use crate::dispatch;
-use crate::forward::{current, given_up, outcome_unknown};
+use crate::forward::{confirmed_view, outcome_unknown, unserved_response};
 use crate::host::Host;
 use crate::http::refusal;
 use crate::wan::shared::FOREIGN_ID;
@@ -105,7 +105,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
     let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
-    let submitter = By::Token(token);
+    let submitter = Submitter::Token(token);
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {
@@ -132,7 +132,11 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
 }
 
 /// Returns false, with nothing changed, if the cluster has not reached the feature level.
-async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<bool, Reply> {
+async fn commit_as_successor<H: Host>(
+    host: &H,
+    command: RestoreCommand,
+    submitter: Submitter<'_>,
+) -> Result<bool, Reply> {
     // A server of an earlier release could not read the request.
     if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
         return Ok(false);
@@ -145,7 +149,7 @@ async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, submitt
 
 /// Sends the rows of a restore through the log, and returns the number of steps.
 #[doc(hidden)]
-pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: By<'_>) -> Result<u64, Reply> {
+pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: Submitter<'_>) -> Result<u64, Reply> {
     apply(host, RestoreCommand::Begin { id }, submitter).await?;
     // The backup may be one of a release that did not state the level.
     let mut tables = store.to_backup().tables().peekable();
@@ -166,7 +170,7 @@ pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: By<'_>)
 }
 
 /// Repeats a step until it has certainly been applied.
-async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: By<'_>) -> Result<(), Reply> {
+async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: Submitter<'_>) -> Result<(), Reply> {
     applied(submit_for_client(host, &Command::Restore(command), submitter).await)
 }
 
@@ -175,7 +179,7 @@ fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
         Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
         Ok(Some(_done)) => Ok(()),
         Ok(None) => Err(outcome_unknown()),
-        Err(reason) => Err(given_up(reason)),
+        Err(reason) => Err(unserved_response(reason)),
     }
 }
 
@@ -184,7 +188,7 @@ async fn await_tokens<H: Host>(host: &H, token: &str) {
     let deadline = host.now() + TOKENS_TIMEOUT;
     host.speakers().invalidate(host.now());
     // A follower may not have applied the restore yet.
-    if host.facts().config.server && current(host, deadline).await.is_err() {
+    if host.facts().config.server && confirmed_view(host, deadline).await.is_err() {
         return;
     }
     for token in [token, &host.speakers().secret_for_dns()] {

@@ -1,7 +1,7 @@
 //! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the
 //! steps of a restore.
 
-use super::{Caller, PortError};
+use super::{PeerConnection, PortError};
 use crate::authorize::submit_forwarded;
 use crate::host::{Host, Operation};
 use crate::http::registration;
@@ -17,7 +17,12 @@ const CONDITIONS_MAX: usize = 64 << 10;
 const NAME_MAX: usize = 64 << 10;
 
 /// Validates and applies a command from an agent. `size` is the size of the request in bytes.
-pub(super) async fn submit<H: Host>(host: &H, connection: &Caller, submission: Submission, size: usize) -> Submitted {
+pub(super) async fn submit<H: Host>(
+    host: &H,
+    connection: &PeerConnection,
+    submission: Submission,
+    size: usize,
+) -> Submitted {
     let command = match validate(submission.command, size, connection) {
         Ok(command) => command,
         // As an outcome, so that the agent logs the reason.
@@ -46,7 +51,7 @@ pub(super) async fn submit<H: Host>(host: &H, connection: &Caller, submission: S
     submitted
 }
 
-fn validate(command: Command, size: usize, connection: &Caller) -> Result<Command, PortError> {
+fn validate(command: Command, size: usize, connection: &PeerConnection) -> Result<Command, PortError> {
     let (node, names): (&str, Vec<&str>) = match &command {
         Command::Register(register) => {
             let service = register.service.iter().flat_map(|service| [&*service.id, &service.name]);

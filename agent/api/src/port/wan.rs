@@ -2,7 +2,7 @@
 
 use crate::call::Call;
 use crate::dispatch::{self, keys};
-use crate::forward::current;
+use crate::forward::confirmed_view;
 use crate::host::{ClusterMember, Host};
 use crate::rpc::wan::{Request, SHARED_INDEX};
 use crate::rpc::{self, Answered, Forwarded, Message};
@@ -33,7 +33,7 @@ pub(super) async fn serve_call<H: Host>(host: &H, call: Call, budget_ms: u64, sh
     match dispatch::serve_forwarded(host, Forwarded { call, hops: 0, budget_ms }, false).await {
         Answered::Reply(reply) if shared && reply.status == 200 => {
             // A follower may not have applied the write yet.
-            let view = current(host, host.now() + COPY_TIMEOUT).await.unwrap_or_else(|_| host.view());
+            let view = confirmed_view(host, host.now() + COPY_TIMEOUT).await.unwrap_or_else(|_| host.view());
             Answered::Reply(reply.with(SHARED_INDEX, view.store.shared_index().to_string()))
         }
         answered => answered,

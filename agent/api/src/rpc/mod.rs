@@ -47,7 +47,7 @@ pub mod wan;
 pub use answered::{Message, decode_answered};
 pub use bounded::decode_request;
 
-use crate::acl::{Identified, Stranger};
+use crate::acl::{ResolvedToken, TokenError};
 use crate::call::{Call, Consistency, Reply};
 use bytes::Bytes;
 use lictor_catalog::model::NodeName;
@@ -245,7 +245,7 @@ pub struct Submission {
 }
 
 /// What a server says of a token.
-pub type Told = Result<Identified, Stranger>;
+pub type Told = Result<ResolvedToken, TokenError>;
 
 /// The result of a [`Submission`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use crate::call::Call;
 use lictor_catalog::replication::{Roots, SharedChange, SharedVersion};
 use lictor_catalog::{PreparedQuery, Scope};
 use lictor_core::unserved::Unserved;
-use lictor_gossip::{Key, KeyOrder};
+use lictor_gossip::{Key, KeyringOperation};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub enum Request {
     /// As [`Self::Part`], for a prepared query of the caller's datacenter, which does not fail over again.
     Failover { name: String, query: Box<PreparedQuery>, token: String, max_age: Duration },
     /// The response is a `Result` with the [`Keys`] of each member.
-    Keys { order: KeyOrder, token: String },
+    Keys { order: KeyringOperation, token: String },
     /// Waits briefly for a change after `known`. The response is a `Result` with a [`SharedUpdate`].
     Shared { known: Option<SharedVersion>, token: String },
     /// Has the root sign this point on P-256. The response is a `Result` with an `Intermediate` without its key.

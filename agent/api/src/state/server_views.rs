@@ -1,6 +1,6 @@
 //! The views that a server has filtered for its DNS token, as long as its state and the permissions stay the same.
 
-use crate::acl::May;
+use crate::acl::Permissions;
 use lictor_base::sync::lock;
 use lictor_catalog::{Index, Scope, Store};
 use lictor_core::view::View;
@@ -15,12 +15,12 @@ pub(crate) struct ServerViews(Mutex<Generation>);
 #[derive(Debug, Default)]
 struct Generation {
     applied: Index,
-    permissions: May,
+    permissions: Permissions,
     views: HashMap<Scope, Arc<Store>>,
 }
 
 impl ServerViews {
-    pub(crate) fn get(&self, view: &View, permissions: &May, scope: &Scope) -> Arc<Store> {
+    pub(crate) fn get(&self, view: &View, permissions: &Permissions, scope: &Scope) -> Arc<Store> {
         let lock = || lock(&self.0);
         let is_current = |cached: &Generation| cached.applied == view.applied && cached.permissions == *permissions;
         let mut cached = lock();

@@ -2,7 +2,7 @@
 //! secondary datacenter leaves global tokens to its primary.
 
 use super::{LOG, date, leader};
-use crate::acl::{Speakers, digest, draw, rules};
+use crate::acl::{TokenResolver, digest, generate_ids, rules};
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use crate::wan;
@@ -107,7 +107,7 @@ async fn create_configured<H: Host>(host: &H) {
         if configured_in != period
             && let Some(mut command) = missing_row(host.speakers(), acl, now_ms)
         {
-            draw(&mut command, || host.secret());
+            generate_ids(&mut command, || host.secret());
             return Some(Command::Acl(command));
         }
         if configured_in != period {
@@ -121,7 +121,7 @@ async fn create_configured<H: Host>(host: &H) {
 }
 
 /// Warns once of each configured token that was `present` at the last call, and no longer is.
-fn warn_of_deletions(resolver: &Speakers, acl: &Acl, present: &mut Vec<Secret>) {
+fn warn_of_deletions(resolver: &TokenResolver, acl: &Acl, present: &mut Vec<Secret>) {
     let config = resolver.config();
     let tokens = resolver.tokens();
     let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
@@ -139,7 +139,7 @@ fn warn_of_deletions(resolver: &Speakers, acl: &Acl, present: &mut Vec<Secret>) 
 }
 
 /// The command that creates the first row which the configuration requires and the catalog lacks.
-fn missing_row(resolver: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
+fn missing_row(resolver: &TokenResolver, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
     let missing = |secret: &Secret, token: ConfiguredToken, grants| {
         let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
         let secret = secret.clone();

@@ -5,9 +5,9 @@
 //! that a restore or a restart needs no special case.
 
 use super::{LOG, date};
-use crate::acl::Stranger;
-use crate::authorize::{self, By};
-use crate::call::Act;
+use crate::acl::TokenError;
+use crate::authorize::{self, Submitter};
+use crate::call::AgentAction;
 use crate::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use crate::forward::{self, status};
 use crate::host::{Host, sleep};
@@ -22,7 +22,7 @@ use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::{Answer, Pushed};
+use lictor_core::effect::{Answer, PushResult};
 use lictor_core::view::View;
 use lictor_gossip::Member;
 use lictor_local::Credential;
@@ -95,7 +95,9 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
 async fn announce<H: Host>(host: &H, conditions: &Conditions, announced: &mut String) {
     let has_others = host.local().members.len() > 1;
     let tag = if has_others { conditions::tag(&conditions.active(host.now())) } else { String::new() };
-    if tag != *announced && host.act(Act::AnnounceConditions(tag.clone()), host.now() + TIMEOUT).await == Answer::Done {
+    if tag != *announced
+        && host.act(AgentAction::AnnounceConditions(tag.clone()), host.now() + TIMEOUT).await == Answer::Done
+    {
         *announced = tag;
     }
 }
@@ -217,7 +219,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     let default = tokens.default.reveal();
     let dns = tokens.dns.reveal();
     for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
-        if !secret.is_empty() && matches!(authorize::resolve(host, &view, secret).await, Err(Stranger::Unknown)) {
+        if !secret.is_empty() && matches!(authorize::resolve(host, &view, secret).await, Err(TokenError::Unknown)) {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
         }
     }
@@ -285,8 +287,8 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
     }
     let command = Command::Conditions { node: host.facts().node_name.clone(), conditions };
     let token = host.speakers().credential(&Credential::Agent);
-    match authorize::submit(host, command, By::Token(&token), || {}).await {
-        Pushed::Applied(Outcome::Done) => Some(digest),
+    match authorize::submit(host, command, Submitter::Token(&token), || {}).await {
+        PushResult::Applied(Outcome::Done) => Some(digest),
         refused => {
             tracing::debug!(target: LOG, "the agent's conditions were not reported: {refused:?}");
             None

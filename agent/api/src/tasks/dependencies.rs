@@ -2,7 +2,7 @@
 //! dependencies.
 
 use super::LOG;
-use crate::authorize::{self, By};
+use crate::authorize::{self, Submitter};
 use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
@@ -10,7 +10,7 @@ use lictor_base::time::{Instant, median};
 use lictor_catalog::command::JOURNAL_LEVEL;
 use lictor_catalog::model::{Dependency, ServiceId, ServiceName, folded};
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::Pushed;
+use lictor_core::effect::PushResult;
 use lictor_core::server::offered_level;
 use lictor_core::view::LocalView;
 use lictor_local::Credential;
@@ -152,8 +152,8 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
         let token = host.speakers().credential(&Credential::Agent);
         // Before the write, so that a `resend` during it is not lost.
         dependencies.mark_reported(&unreported, host.now());
-        match authorize::submit(host, command, By::Token(&token), || {}).await {
-            Pushed::Applied(Outcome::Done) => backoff = RETRY,
+        match authorize::submit(host, command, Submitter::Token(&token), || {}).await {
+            PushResult::Applied(Outcome::Done) => backoff = RETRY,
             // The node is not in the catalog yet, or there is no leader.
             refused => {
                 tracing::debug!(target: LOG, "service dependencies were not reported: {refused:?}");

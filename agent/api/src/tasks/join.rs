@@ -6,7 +6,7 @@ use crate::wan;
 use futures_util::future::join;
 use lictor_base::redact;
 use lictor_config::WanConfig;
-use lictor_core::act::Act;
+use lictor_core::act::AgentAction;
 use lictor_core::effect::Answer;
 use lictor_gossip::{Lineage, Member, MemberStatus};
 use std::collections::BTreeSet;
@@ -85,7 +85,7 @@ async fn until<H: Host>(host: &H, interval: Duration, condition: impl Fn() -> bo
 }
 
 /// Returns how many other members were reached: 0 if an address is the agent's own, and no other responded.
-pub(crate) async fn request<H: Host>(host: &H, join: Act) -> Result<usize, String> {
+pub(crate) async fn request<H: Host>(host: &H, join: AgentAction) -> Result<usize, String> {
     match host.act(join, host.now() + ATTEMPT_TIMEOUT).await {
         Answer::Joined(result) => result,
         _ => Err("the agent did not respond in time".to_owned()),
@@ -111,7 +111,7 @@ pub async fn run<H: ClusterMember>(
         Lan { host, is_confirmed: names.is_empty(), names, remembered, ready, attempts: 0, has_joined: false };
     if lan.names.is_empty() {
         // The response shows that the agent has started.
-        host.act(Act::Turn, host.now() + ATTEMPT_TIMEOUT).await;
+        host.act(AgentAction::Turn, host.now() + ATTEMPT_TIMEOUT).await;
         lan.report_ready();
     }
     let problem = maintain(host, lan, config.retry_interval, config.retry_max).await;
@@ -158,8 +158,9 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         if names.is_empty() || (self.is_confirmed && !self.lacks_servers()) {
             return None;
         }
-        let result = request(*host, Act::JoinConfigured(names.clone())).await;
-        while self.attempts == 0 && host.act(Act::EndSearch, host.now() + ATTEMPT_TIMEOUT).await != Answer::Done {
+        let result = request(*host, AgentAction::JoinConfigured(names.clone())).await;
+        while self.attempts == 0 && host.act(AgentAction::EndSearch, host.now() + ATTEMPT_TIMEOUT).await != Answer::Done
+        {
             sleep(*host, FIRST_DELAY).await;
         }
         Some(result)
@@ -186,7 +187,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
     /// Joins through addresses known from earlier. A failure is only logged, with `description` naming them.
     async fn rejoin(&self, addresses: Vec<SocketAddr>, description: &str) {
         if !addresses.is_empty()
-            && let Err(problem) = request(self.host, Act::Rejoin(addresses)).await
+            && let Err(problem) = request(self.host, AgentAction::Rejoin(addresses)).await
         {
             tracing::debug!(target: LOG, "{description} were not joined: {problem}");
         }
@@ -298,7 +299,7 @@ impl<H: Host> Pool for Wan<'_, H> {
     }
 
     async fn attempt(&mut self) -> Result<(), String> {
-        let count = request(self.host, Act::JoinWan { names: self.names.to_vec(), configured: true }).await?;
+        let count = request(self.host, AgentAction::JoinWan { names: self.names.to_vec(), configured: true }).await?;
         if !std::mem::replace(&mut self.has_joined, true) {
             log_success("WAN", count, self.names);
         }

@@ -9,7 +9,7 @@ use crate::{forward, rpc};
 use bytes::Bytes;
 use lictor_catalog::Status;
 use lictor_catalog::model::ServiceId;
-use lictor_core::act::Act;
+use lictor_core::act::AgentAction;
 use lictor_core::effect::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,7 +39,8 @@ pub async fn run<H: Host>(host: &H) {
             }
         }
         let protected: Vec<_> = until.keys().cloned().map(ServiceId::from).collect();
-        if protected != applied && host.act(Act::Protect(protected.clone()), host.now() + TIMEOUT).await == Answer::Done
+        if protected != applied
+            && host.act(AgentAction::Protect(protected.clone()), host.now() + TIMEOUT).await == Answer::Done
         {
             applied = protected;
         }

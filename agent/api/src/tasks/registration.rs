@@ -5,7 +5,7 @@
 
 use super::dependencies::Dependencies;
 use crate::cache::views;
-use crate::call::Act;
+use crate::call::AgentAction;
 use crate::host::{ClusterMember, Host, unless};
 use crate::rpc::views::{REGISTRATION, Registration};
 use crate::state::cache::{Heartbeat, Position, Relation};
@@ -65,7 +65,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             if replaced || recreated || is_missing {
                 state.is_examination_due.store(true, Relaxed);
                 dependencies.resend(host.now());
-                host.act(Act::Resync, host.now() + TIMEOUT).await;
+                host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
             }
         }
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);

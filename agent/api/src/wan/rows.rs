@@ -1,7 +1,7 @@
 //! Rows of other datacenters, and the failover of prepared queries, at a server.
 
 use super::{federated, outgoing_token, send};
-use crate::acl::{May, digest};
+use crate::acl::{Permissions, digest};
 use crate::authorize::{self, DNS_TOKEN, Filtered};
 use crate::call::{Consistency, Read, Subject};
 use crate::forward::recent_view;
@@ -76,7 +76,7 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     // The caller would go on with the rows that it has cached for this token.
     if matches!(response, Err(WanError::Unreachable { .. })) && view.caught_up && view.age(host.now()) < OUTDATED_AFTER
     {
-        authorize::identify_here(host, &view, &token).map_err(|error| WanError::Denied(error.to_string()))?;
+        authorize::identify_locally(host, &view, &token).map_err(|error| WanError::Denied(error.to_string()))?;
     }
     decode(&response?)
 }
@@ -212,8 +212,9 @@ pub(crate) async fn serve_failover<H: Host>(
     max_age: Duration,
 ) -> Result<Part, WanError> {
     let (view, age) = view_within(host, max_age).await?;
-    let caller = authorize::identify_here(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
-    let permissions: &May = &caller.may;
+    let caller =
+        authorize::identify_locally(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
+    let permissions: &Permissions = &caller.may;
     let rows = Filtered::part(view.store.part_for_query(name, query), permissions);
     Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows, age })
 }

@@ -4,7 +4,7 @@ use super::federation;
 use crate::authorize;
 use crate::ca::provider::{self, ProviderError};
 use crate::ca::rotation;
-use crate::forward::current;
+use crate::forward::confirmed_view;
 use crate::host::{ClusterMember, Host};
 use crate::http::wan::primary;
 use crate::rpc::wan::{SharedUpdate, WanError};
@@ -24,8 +24,8 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The current state, if this is a primary and the token may have all its secrets. A state that a quorum has not
 /// confirmed could bring a deleted token back.
 async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, WanError> {
-    let view = current(host, host.now() + QUORUM_TIMEOUT).await?;
-    authorize::may_save(host, &view, token).map_err(WanError::Denied)?;
+    let view = confirmed_view(host, host.now() + QUORUM_TIMEOUT).await?;
+    authorize::authorize_backup(host, &view, token).map_err(WanError::Denied)?;
     let config = &host.facts().config;
     let own = &config.datacenter;
     let primary = primary(config, &view.store);
@@ -53,7 +53,7 @@ pub(crate) async fn update<H: ClusterMember>(
         view = host.view();
     }
     // The change may be the deletion of this token.
-    authorize::may_save(host, &view, token).map_err(WanError::Denied)?;
+    authorize::authorize_backup(host, &view, token).map_err(WanError::Denied)?;
     let rows = view.store.shared_rows();
     let version = version(&view);
     let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));

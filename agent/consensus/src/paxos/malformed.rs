@@ -6,7 +6,7 @@ use crate::malformed::{Said, deliver, lives_on, members};
 use crate::store::Recovered;
 use crate::{Config, Content, Engine as _, EngineId, Envelope, Refused, Snapshot};
 use bytes::Bytes;
-use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 
 /// The first ballot of the second of three servers.
 const BALLOT: u32 = 2;
@@ -15,7 +15,7 @@ const VOTE: Vote = Vote { promised: BALLOT, accepted: BALLOT, decided: 2 };
 /// A message to a proposer and to an acceptor, in each phase: it must stop none of them, now or later.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let envelope = Envelope::decode(bytes).map_err(|bad| bad.to_string())?;
-    survives(&envelope, Envelope::encode, Envelope::decode);
+    assert_round_trip(&envelope, Envelope::encode, Envelope::decode);
     let mut verdict = Err(Refused::Malformed);
     for elected in [false, true] {
         let mut engines = [1, 2, 3].map(|id| Paxos::new(&found(id, 3), Config::default()).expect("a fresh start"));
@@ -90,7 +90,9 @@ pub fn records() -> Seeds {
 }
 
 fn reads<R: Record + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> bool {
-    R::decode(bytes).inspect(|record| survives(record, R::encode, |bytes| R::decode(bytes).ok_or(()))).is_some()
+    R::decode(bytes)
+        .inspect(|record| assert_round_trip(record, R::encode, |bytes| R::decode(bytes).ok_or(())))
+        .is_some()
 }
 
 fn found(id: u64, voters: u64) -> Recovered {

@@ -36,9 +36,9 @@ impl Failure {
 
 /// Records the first failure of a backend.
 #[derive(Clone, Debug, Default)]
-pub struct Witness(Arc<Mutex<Option<Failure>>>);
+pub struct FailureRecorder(Arc<Mutex<Option<Failure>>>);
 
-impl Witness {
+impl FailureRecorder {
     pub fn first(&self) -> Option<Failure> {
         lock(&self.0).clone()
     }
@@ -68,11 +68,11 @@ impl Witness {
 #[derive(Debug)]
 pub(super) struct RecordingBackend<B> {
     inner: B,
-    witness: Witness,
+    witness: FailureRecorder,
 }
 
 impl<B: StorageBackend> RecordingBackend<B> {
-    pub(super) const fn new(inner: B, witness: Witness) -> Self {
+    pub(super) const fn new(inner: B, witness: FailureRecorder) -> Self {
         Self { inner, witness }
     }
 }

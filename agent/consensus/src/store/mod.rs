@@ -55,10 +55,10 @@ mod watermark;
 
 pub(crate) use directory::segment_name;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
-pub use failure::Witness;
+pub use failure::FailureRecorder;
 pub use integrity::Integrity;
 pub(crate) use open::io_refused;
-pub use open::{Identity, LogStore, OpenError, REBUILD, Shown, open_database, open_log, reopen_log, stored_node};
+pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, reopen_log, stored_node};
 
 use super::{EngineId, Snapshot, Write};
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use super::compaction::Compaction;
 use super::directory::{SEGMENT_BYTES, SegmentOptions};
-use super::failure::{RecordingBackend, Witness};
+use super::failure::{FailureRecorder, RecordingBackend};
 use super::record;
 use super::replay::Replayed;
 use super::segments::Segments;
@@ -40,37 +40,37 @@ pub struct Identity {
 #[non_exhaustive]
 pub enum OpenError {
     #[error("{path}: another agent is using this data directory ({directory}); stop it, or give this one its own")]
-    Locked { path: Shown, directory: Shown },
+    Locked { path: DisplayPath, directory: DisplayPath },
     #[error("{path}: permission denied ({cause}); let the agent's user read and write it")]
-    Permission { path: Shown, cause: io::Error },
+    Permission { path: DisplayPath, cause: io::Error },
     #[error("{path}: cannot be opened ({cause}); mend the disk or the path")]
-    Io { path: Shown, cause: io::Error },
+    Io { path: DisplayPath, cause: io::Error },
     #[error("{path}: no space left on the disk ({cause}); free some and restart")]
-    Full { path: Shown, cause: io::Error },
+    Full { path: DisplayPath, cause: io::Error },
     #[error("{path}: is not a consensus log; check data_dir. {REBUILD}")]
-    Foreign { path: Shown },
+    Foreign { path: DisplayPath },
     #[error("{path}: has format {found}, this version reads up to {SEGMENTED_FORMAT}; run the version that wrote it")]
-    Format { path: Shown, found: u8 },
+    Format { path: DisplayPath, found: u8 },
     #[error(
         "{path}: belongs to node {stored}, but this agent is node {own}; if it is this agent's log, write that id into the file node-id, or else give this agent its own data directory"
     )]
-    OtherNode { path: Shown, stored: Uuid, own: Uuid },
+    OtherNode { path: DisplayPath, stored: Uuid, own: Uuid },
     #[error("{path}: damaged ({what}); it was not changed. {REBUILD}")]
-    Damaged { path: Shown, what: String },
+    Damaged { path: DisplayPath, what: String },
     #[error("{path}: damaged log segment ({what}); nothing was changed. {REBUILD}")]
-    Segment { path: Shown, what: String },
+    Segment { path: DisplayPath, what: String },
     #[error(
         "{path}: is older than the segments beside it, which hold later writes; nothing was changed. Put back the file \
          that belongs to them, if you have it. {REBUILD}"
     )]
-    Outdated { path: Shown },
+    Outdated { path: DisplayPath },
 }
 
 /// A path as it is printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown(pub PathBuf);
+pub struct DisplayPath(pub PathBuf);
 
-impl fmt::Display for Shown {
+impl fmt::Display for DisplayPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.display().fmt(f)
     }
@@ -79,7 +79,7 @@ impl fmt::Display for Shown {
 /// A durable log store. Closed when dropped.
 pub struct LogStore {
     database: Database,
-    witness: Witness,
+    witness: FailureRecorder,
     path: PathBuf,
     pub(super) engine: EngineId,
     pub(super) compaction: Compaction,
@@ -146,8 +146,8 @@ pub fn open_database(
     backend: impl StorageBackend,
     path: &Path,
     cache_bytes: usize,
-) -> Result<(Database, Witness), OpenError> {
-    let witness = Witness::default();
+) -> Result<(Database, FailureRecorder), OpenError> {
+    let witness = FailureRecorder::default();
     let watched = RecordingBackend::new(backend, witness.clone());
     // As redb documents, it may panic on a damaged file where an integrity check would have refused it, and the check
     // itself reads the damaged pages. Nothing but the message survives the unwinding.
@@ -212,7 +212,7 @@ impl LogStore {
         &self.database
     }
 
-    pub(super) const fn witness(&self) -> &Witness {
+    pub(super) const fn witness(&self) -> &FailureRecorder {
         &self.witness
     }
 
@@ -266,7 +266,7 @@ impl LogStore {
     }
 
     pub(super) fn write_refused(&self, error: redb::Error) -> OpenError {
-        let path = Shown(self.path.clone());
+        let path = DisplayPath(self.path.clone());
         match self.witness.first() {
             Some(failure) if failure.is_full() => OpenError::Full { path, cause: failure.cause() },
             Some(failure) => OpenError::Io { path, cause: failure.cause() },
@@ -275,7 +275,7 @@ impl LogStore {
     }
 
     fn read(&mut self, identity: Identity) -> Result<(Recovered, Option<Replayed>), OpenError> {
-        let path = || Shown(self.path.clone());
+        let path = || DisplayPath(self.path.clone());
         let format = self.meta(row::FORMAT)?.ok_or_else(|| OpenError::Foreign { path: path() })?;
         if !matches!(*format, [FORMAT | SEGMENTED_FORMAT]) {
             return Err(OpenError::Format { path: path(), found: format.first().copied().unwrap_or(0) });
@@ -378,7 +378,7 @@ fn trailing(mut records: Vec<(u64, Bytes)>, base: u64) -> Vec<(u64, Bytes)> {
 }
 
 pub(crate) fn io_refused(path: &Path, cause: io::Error) -> OpenError {
-    let path = Shown(path.to_owned());
+    let path = DisplayPath(path.to_owned());
     match cause.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => OpenError::Permission { path, cause },
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => OpenError::Full { path, cause },
@@ -387,11 +387,11 @@ pub(crate) fn io_refused(path: &Path, cause: io::Error) -> OpenError {
 }
 
 fn damaged(path: &Path, what: String) -> OpenError {
-    OpenError::Damaged { path: Shown(path.to_owned()), what }
+    OpenError::Damaged { path: DisplayPath(path.to_owned()), what }
 }
 
-fn refuse(path: &Path, error: DatabaseError, witness: &Witness) -> OpenError {
-    let shown = Shown(path.to_owned());
+fn refuse(path: &Path, error: DatabaseError, witness: &FailureRecorder) -> OpenError {
+    let shown = DisplayPath(path.to_owned());
     if let Some(failure) = witness.first() {
         let cause = failure.cause();
         return if failure.is_full() {
@@ -404,7 +404,7 @@ fn refuse(path: &Path, error: DatabaseError, witness: &Witness) -> OpenError {
     }
     match error {
         DatabaseError::DatabaseAlreadyOpen => {
-            let directory = Shown(path.parent().unwrap_or(path).to_owned());
+            let directory = DisplayPath(path.parent().unwrap_or(path).to_owned());
             OpenError::Locked { path: shown, directory }
         }
         DatabaseError::Storage(StorageError::Io(cause)) if cause.kind() == io::ErrorKind::InvalidData => {

@@ -3,7 +3,7 @@
 
 use super::directory::segment_name;
 use super::frame::{self, Content, HEADER, Origin};
-use super::open::{OpenError, Shown, io_refused};
+use super::open::{DisplayPath, OpenError, io_refused};
 use super::segments::{Extents, Manifest, Segments};
 use super::watermark::Watermark;
 use super::{Integrity, LogStore, row};
@@ -94,7 +94,7 @@ impl LogStore {
             let bytes = self.options.directory.open(number).and_then(|file| read(&*file));
             let bytes = bytes.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
             if frame::next_valid(&bytes, Origin { engine: self.engine, segment: number }, 0).is_some() {
-                return Err(OpenError::Outdated { path: Shown(self.path().to_owned()) });
+                return Err(OpenError::Outdated { path: DisplayPath(self.path().to_owned()) });
             }
         }
         Ok(())
@@ -165,7 +165,7 @@ impl LogStore {
     }
 
     fn segment_damaged(&self, number: u64, what: String) -> OpenError {
-        OpenError::Segment { path: Shown(self.segment_path(number)), what }
+        OpenError::Segment { path: DisplayPath(self.segment_path(number)), what }
     }
 }
 

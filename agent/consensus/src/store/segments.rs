@@ -1,6 +1,6 @@
 //! The segments of an open store: appends to the newest one, and keeps track of what each one holds.
 
-use super::failure::Witness;
+use super::failure::FailureRecorder;
 use super::frame::{Frame, Origin, Suffix};
 use super::watermark::Watermark;
 use crate::{EngineId, Write};
@@ -107,7 +107,7 @@ impl Extents {
 /// See the module documentation.
 pub(super) struct Segments {
     engine: EngineId,
-    witness: Witness,
+    witness: FailureRecorder,
     pub(super) extents: Extents,
     /// The active segment.
     file: Box<dyn StorageBackend>,
@@ -128,7 +128,12 @@ pub(super) struct Segments {
 
 impl Segments {
     /// `file` has only zeros after its last frame.
-    pub(super) fn new(engine: EngineId, witness: Witness, extents: Extents, file: Box<dyn StorageBackend>) -> Self {
+    pub(super) fn new(
+        engine: EngineId,
+        witness: FailureRecorder,
+        extents: Extents,
+        file: Box<dyn StorageBackend>,
+    ) -> Self {
         Self {
             engine,
             witness,

@@ -14,14 +14,14 @@ const STALL_MAX: Duration = Duration::from_secs(2);
 
 /// When each server was last heard, and since when it has been healthy or unhealthy.
 #[derive(Debug, Default)]
-pub struct Pulse {
+pub struct ServerHealthTracker {
     last_heard: BTreeMap<EngineId, Instant>,
     states: BTreeMap<EngineId, (bool, Instant)>,
     /// The servers that lack entries: where the log of each ends, and since when.
     lagging: BTreeMap<EngineId, (Index, Instant)>,
 }
 
-impl Pulse {
+impl ServerHealthTracker {
     /// A follower answers every message of the leader, at least ten times a second.
     pub fn hear(&mut self, from: EngineId, now: Instant) {
         self.last_heard.insert(from, now);
@@ -105,8 +105,8 @@ mod tests {
     fn who_is_silent_or_lags_or_is_dead_is_not_well() {
         let at = |ms| Instant(0) + Duration::from_millis(ms);
         let rules = Autopilot::default();
-        let mut pulse = Pulse::default();
-        let healthy = |pulse: &mut Pulse, now, alive, matched| {
+        let mut pulse = ServerHealthTracker::default();
+        let healthy = |pulse: &mut ServerHealthTracker, now, alive, matched| {
             let health = pulse.judge(at(now), OTHER, alive, &status(matched), &rules).expect("it leads");
             (health.healthy, health.since)
         };

@@ -9,7 +9,7 @@ mod failover;
 
 use super::deferred::Deferred;
 use super::disk::DiskMonitor;
-use super::health::Pulse;
+use super::health::ServerHealthTracker;
 use super::log_time::LogClock;
 use super::notices::Notices;
 use super::reads::{CatchUp, Reads};
@@ -59,7 +59,7 @@ pub struct Peer {
 
 /// This server must stop: its catalog would diverge from that of its peers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Diverging {
+pub enum DivergenceError {
     /// Written by a release that this one cannot read.
     #[error("log entry {index}: {cause}")]
     Unreadable { index: Index, cause: lictor_catalog::command::Unreadable },
@@ -110,13 +110,13 @@ pub struct Replica {
     ticks: u64,
     catch_up: CatchUp,
     status: Status,
-    server_health: Pulse,
+    server_health: ServerHealthTracker,
     disk: DiskMonitor,
     deferred: Deferred,
     notices: Notices<Envelope>,
     failover: Failover,
     sampler: Sampler,
-    diverging: Option<Diverging>,
+    diverging: Option<DivergenceError>,
 }
 
 impl Replica {
@@ -149,7 +149,7 @@ impl Replica {
             ticks: 0,
             catch_up: CatchUp::default(),
             status,
-            server_health: Pulse::default(),
+            server_health: ServerHealthTracker::default(),
             disk: DiskMonitor::default(),
             deferred: Deferred::default(),
             notices: Notices::new(),
@@ -237,14 +237,14 @@ impl Replica {
         match self.engine.step(from, envelope) {
             Ok(()) => {}
             Err(Refused::Forgotten { last, told }) if self.status.members.is_voter(from) => {
-                self.diverging = Some(Diverging::Forgotten { last, told });
+                self.diverging = Some(DivergenceError::Forgotten { last, told });
             }
             Err(refused) => tracing::debug!("refused a message from {from}: {refused}"),
         }
     }
 
     /// If the last message revealed lost entries, returns that error and the epoch, for the caller to repair the log.
-    pub(super) fn take_loss(&mut self) -> Option<(Diverging, u64)> {
+    pub(super) fn take_loss(&mut self) -> Option<(DivergenceError, u64)> {
         Some((self.diverging.take()?, self.engine.status().epoch))
     }
 
@@ -412,8 +412,8 @@ impl Replica {
     /// Ends a turn: carries out what the engine asks for, publishes what changed, then answers.
     ///
     /// # Errors
-    /// [`Diverging`]; the server must stop.
-    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    /// [`DivergenceError`]; the server must stop.
+    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         if let Some(diverging) = self.diverging.take() {
             return Err(diverging);
         }
@@ -460,7 +460,7 @@ impl Replica {
         !self.reads.in_flight.is_empty()
     }
 
-    fn handle_ready(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    fn handle_ready(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         self.send(ready.now, effects);
         let mut state = None;
         for write in &ready.store {
@@ -472,7 +472,7 @@ impl Replica {
                 }
                 _ => continue,
             };
-            let store = found.ok_or(Diverging::NoState(snapshot.index))?;
+            let store = found.ok_or(DivergenceError::NoState(snapshot.index))?;
             let before = self.saved.replace((snapshot.index, store.clone()));
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
@@ -536,11 +536,11 @@ impl Replica {
         self.peers.values().find(|found| found.engine == Some(peer)).map(|found| found.rpc)
     }
 
-    fn apply(&mut self, committed: Committed) -> Result<(), Diverging> {
+    fn apply(&mut self, committed: Committed) -> Result<(), DivergenceError> {
         self.dirty = true;
         match committed {
             Committed::Command { index, command } => {
-                let entry = Entry::decode(&command).map_err(|cause| Diverging::Unreadable { index, cause })?;
+                let entry = Entry::decode(&command).map_err(|cause| DivergenceError::Unreadable { index, cause })?;
                 self.sampler.before_entry(entry.time_ms, &self.store);
                 let applied = self.store.apply(index, &entry);
                 self.nodes_changed |= applied.touched.all || applied.touched.watches.contains(&Watch::Nodes);
@@ -555,7 +555,7 @@ impl Replica {
             Committed::Nothing { index } => self.answer_write(index, None),
             Committed::Snapshot(snapshot) => {
                 let saved = self.saved.as_ref().filter(|(index, _)| *index == snapshot.index);
-                self.store = saved.ok_or(Diverging::NoState(snapshot.index))?.1.clone();
+                self.store = saved.ok_or(DivergenceError::NoState(snapshot.index))?.1.clone();
                 self.replaced = true;
                 self.nodes_changed = true;
                 let passed = self.writes.split_off(&Index(snapshot.index.0 + 1));

@@ -19,18 +19,18 @@ pub use history::History;
 
 use super::claims::Claims;
 use super::reconcile::Reconciler;
-use super::replica::{Diverging, Replica};
+use super::replica::{DivergenceError, Replica};
 use super::reports::Reports;
 use super::tags::{OwnServer, ServerTags};
 use super::verifier::Verifier;
-use super::voters::Electorate;
+use super::voters::VoterPlanner;
 use crate::effect::{Answer, Effect, Ticket};
 use crate::unserved::Unserved;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
-use lictor_consensus::bootstrap::{BadPromise, Bootstrap, Candidate};
+use lictor_consensus::bootstrap::{Bootstrap, Candidate, PromiseDecodeError};
 use lictor_consensus::lease::Lease;
 use lictor_consensus::store::Recovered;
 use lictor_consensus::{self as consensus, Algorithm, EngineId, Envelope, Make, Member as Voter};
@@ -95,11 +95,11 @@ impl RoleConfig {
 
 /// The content of the log store is not usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CannotStart {
+pub enum RoleStartError {
     #[error(transparent)]
     Engine(#[from] consensus::RecoverError),
     #[error(transparent)]
-    Promise(#[from] BadPromise),
+    Promise(#[from] PromiseDecodeError),
     #[error(transparent)]
     Algorithm(#[from] consensus::Mismatch),
 }
@@ -124,7 +124,7 @@ pub struct Role {
     bootstrap_wait: Option<BootstrapWait>,
     reconciler: Reconciler,
     reports: Reports,
-    electorate: Electorate,
+    electorate: VoterPlanner,
     /// The members of gossip, filtered by `claims`.
     members: Vec<Member>,
     /// `None` while gossip is fully trusted.
@@ -154,14 +154,14 @@ impl Role {
     /// Starts from the content of the log store and the state at its snapshot.
     ///
     /// # Errors
-    /// [`CannotStart`] when what was recovered does not fit together.
+    /// [`RoleStartError`] when what was recovered does not fit together.
     pub fn start(
         config: RoleConfig,
         found: &Recovered,
         store: Store,
         mut rng: Rng,
         now: Instant,
-    ) -> Result<Self, CannotStart> {
+    ) -> Result<Self, RoleStartError> {
         let engine = found.engine;
         let cluster = found.cluster;
         let me = Voter { engine, node: config.me };
@@ -177,7 +177,7 @@ impl Role {
             }
             None => None,
         };
-        let electorate = Electorate::new(config.me, config.reap_after);
+        let electorate = VoterPlanner::new(config.me, config.reap_after);
         Ok(Self {
             config,
             engine,
@@ -332,8 +332,8 @@ impl Role {
     /// Ends a turn.
     ///
     /// # Errors
-    /// [`Diverging`]; the server must stop.
-    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    /// [`DivergenceError`]; the server must stop.
+    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         if let Some(claims) = &mut self.claims {
             claims.probe(now, effects);
         }
@@ -361,7 +361,7 @@ impl Role {
             self.next_pass = now;
             self.reconciler.restart();
             self.reports = Reports::default();
-            self.electorate = Electorate::new(self.config.me, self.config.reap_after);
+            self.electorate = VoterPlanner::new(self.config.me, self.config.reap_after);
             self.last_proposed = Index(0);
             self.last_expiry = Index(0);
         }

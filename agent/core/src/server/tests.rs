@@ -5,7 +5,7 @@ use super::lineage;
 use super::reconcile::Reconciler;
 use super::role::upgrade::undelayed_level;
 use super::trust::GossipTrust;
-use super::voters::{Electorate, Progress};
+use super::voters::{Progress, VoterPlanner};
 use crate::effect::{Effect, ServerClaim};
 use lictor_base::time::Instant;
 use lictor_catalog::command::SEGMENTS_LEVEL;
@@ -271,7 +271,7 @@ fn servers(voters: &[(u64, u64)], learners: &[(u64, u64)]) -> Members {
 }
 
 struct Polls {
-    electorate: Electorate,
+    electorate: VoterPlanner,
     matched: BTreeMap<EngineId, Index>,
     rules: Autopilot,
 }
@@ -279,7 +279,7 @@ struct Polls {
 impl Default for Polls {
     fn default() -> Self {
         Self {
-            electorate: Electorate::new(Uuid::from_u128(1), REAP),
+            electorate: VoterPlanner::new(Uuid::from_u128(1), REAP),
             matched: BTreeMap::new(),
             rules: Autopilot::default(),
         }

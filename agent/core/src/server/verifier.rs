@@ -8,7 +8,7 @@ mod loss;
 #[cfg(test)]
 mod tests;
 
-use super::replica::{Diverging, Replica};
+use super::replica::{DivergenceError, Replica};
 use crate::effect::Effect;
 use crate::report::{Digest, ReplicaReport};
 use comparison::Schedule;
@@ -144,7 +144,7 @@ impl Verifier {
         replica: &mut Replica,
         now: Instant,
         effects: &mut Vec<Effect>,
-    ) -> Result<(), Diverging> {
+    ) -> Result<(), DivergenceError> {
         self.confirm(replica.status(), replica.has_caught_up(), now)?;
         if replica.status().leading {
             self.led = Some(replica.status().epoch);
@@ -162,7 +162,7 @@ impl Verifier {
             self.send_reports(cluster, replica, effects);
             self.next_report = now + INTERVAL;
         }
-        if self.exit_at.is_some_and(|at| now >= at) { Err(Diverging::Outvoted) } else { Ok(()) }
+        if self.exit_at.is_some_and(|at| now >= at) { Err(DivergenceError::Outvoted) } else { Ok(()) }
     }
 
     fn send_reports(&self, cluster: Uuid, replica: &Replica, effects: &mut Vec<Effect>) {

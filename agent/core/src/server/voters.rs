@@ -27,7 +27,7 @@ const VOTERS_MIN: usize = 3;
 
 /// What this leader has noticed about the servers, and since when. Not replicated.
 #[derive(Debug)]
-pub struct Electorate {
+pub struct VoterPlanner {
     /// This leader, which hands over leadership rather than remove itself.
     me: Uuid,
     /// How long gossip may not know a voter before it counts as gone.
@@ -58,7 +58,7 @@ pub struct Progress<'a> {
     pub rules: &'a Autopilot,
 }
 
-impl Electorate {
+impl VoterPlanner {
     pub const fn new(me: Uuid, reap_after: Duration) -> Self {
         Self {
             me,

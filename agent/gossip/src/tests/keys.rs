@@ -3,7 +3,7 @@
 use super::world::{World, address};
 use crate::seal::{Kind, Seal};
 use crate::wire::{self, Numbered, Request};
-use crate::{Key, KeyOrder, Output, Plaintext};
+use crate::{Key, KeyringOperation, Output, Plaintext};
 use std::collections::BTreeSet;
 
 fn key(byte: u8) -> Key {
@@ -18,11 +18,11 @@ fn two_changes_at_the_same_time_leave_all_members_with_one_key() {
         world.grow(5);
         let now = world.now;
         for (n, other) in [(1, 2), (4, 3)] {
-            world.with(address(n), |gossip| gossip.rekey(now, 90, KeyOrder::Use(key(other))));
+            world.with(address(n), |gossip| gossip.rekey(now, 90, KeyringOperation::Use(key(other))));
         }
         world.run(15);
         let now = world.now;
-        world.with(address(2), |gossip| gossip.rekey(now, 91, KeyOrder::List));
+        world.with(address(2), |gossip| gossip.rekey(now, 91, KeyringOperation::List));
         world.run(5);
         let told = |n: u16, wanted: u64| {
             let mut all = world.reports(n).into_iter();
@@ -52,7 +52,7 @@ fn keys_never_travel_in_plain_text() {
         let id = gossip.me().id;
         let request = wire::write(&Numbered {
             number: 1,
-            content: Request::Keys { target: id, by: id, order: KeyOrder::List, dry_run: false },
+            content: Request::Keys { target: id, by: id, order: KeyringOperation::List, dry_run: false },
         });
         for keys in [vec![], vec![key(7)]] {
             let mut peer = Seal::new(&keys, "dc1", "", [1; 12]).expect("valid keys");

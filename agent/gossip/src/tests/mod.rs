@@ -9,7 +9,7 @@ mod large;
 mod lists;
 mod world;
 
-use super::{Announcement, JoinError, JoinRefused, MemberEvent, MemberStatus, NotFired, Output};
+use super::{EventRequest, FireError, JoinError, JoinRefused, MemberEvent, MemberStatus, Output};
 use lictor_base::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -362,8 +362,8 @@ fn seen() -> Vec<(bool, bytes::Bytes)> {
     world.record.take().expect("as set")
 }
 
-fn announcement(name: &str) -> Announcement {
-    Announcement { name: name.to_owned(), payload: vec![7; 200], ..Announcement::default() }
+fn announcement(name: &str) -> EventRequest {
+    EventRequest { name: name.to_owned(), payload: vec![7; 200], ..EventRequest::default() }
 }
 
 /// The names of the events that this member has heard, in order.
@@ -455,14 +455,14 @@ fn who_joins_hears_nothing_of_before_and_everything_after() {
 fn what_is_too_large_too_much_or_makes_no_sense_is_not_fired() {
     let mut world = World::cluster(23, 2);
     let now = world.now;
-    let mut check = |announcement: Announcement, expected: NotFired| {
+    let mut check = |announcement: EventRequest, expected: FireError| {
         let fired = world.with(address(1), |gossip| gossip.fire(now, announcement));
         assert_eq!(fired.expect_err("a refusal"), expected);
     };
-    check(announcement(""), NotFired::NoName);
-    check(Announcement { tag_filter: "v1".to_owned(), ..announcement("a") }, NotFired::TagWithoutService);
-    check(Announcement { payload: vec![0; 600], ..announcement("a") }, NotFired::TooLarge { size: 627 });
-    let unclosed = Announcement { node_filter: "(".to_owned(), ..announcement("a") };
+    check(announcement(""), FireError::NoName);
+    check(EventRequest { tag_filter: "v1".to_owned(), ..announcement("a") }, FireError::TagWithoutService);
+    check(EventRequest { payload: vec![0; 600], ..announcement("a") }, FireError::TooLarge { size: 627 });
+    let unclosed = EventRequest { node_filter: "(".to_owned(), ..announcement("a") };
     let refused = world.with(address(1), |gossip| gossip.fire(now, unclosed)).expect_err("a refusal");
     assert!(refused.to_string().starts_with("Invalid node filter: "), "{refused}");
     let fired = (0..100).filter(|_| world.with(address(1), |gossip| gossip.fire(now, announcement("a"))).is_ok());

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 /// The end of some output, and its total length.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Captured {
+pub struct CapturedOutput {
     pub tail: Vec<u8>,
     pub total: u64,
 }
 
-impl Captured {
+impl CapturedOutput {
     /// The captured bytes as text; invalid UTF-8 is replaced.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.tail).into_owned()
@@ -42,8 +42,8 @@ impl Tail {
         self.buffer.extend(fresh);
     }
 
-    pub fn finish(self) -> Captured {
-        Captured { tail: self.buffer.into(), total: self.total }
+    pub fn finish(self) -> CapturedOutput {
+        CapturedOutput { tail: self.buffer.into(), total: self.total }
     }
 }
 

@@ -273,7 +273,7 @@ fn header(object: &Object<'_>) -> Result<BTreeMap<String, Vec<String>>, BadField
 
 #[cfg(test)]
 mod tests {
-    use super::super::capture::Captured;
+    use super::super::capture::CapturedOutput;
     use super::*;
     use serde_json::json;
 
@@ -281,8 +281,8 @@ mod tests {
         Kind::parse(&Object::of(body).unwrap()).unwrap().unwrap()
     }
 
-    fn output(text: &str, total: u64) -> Captured {
-        Captured { tail: text.as_bytes().to_vec(), total }
+    fn output(text: &str, total: u64) -> CapturedOutput {
+        CapturedOutput { tail: text.as_bytes().to_vec(), total }
     }
 
     fn check(definition: &Value, outcome: Outcome, status: Status, shown: &str) {

@@ -21,13 +21,13 @@ mod threshold;
 mod ttl;
 mod udp;
 
-pub use capture::{Captured, Tail, head};
+pub use capture::{CapturedOutput, Tail, head};
 pub use flaps::Flaps;
 pub use http::HttpCheck;
 pub use kind::{Kind, TlsOptions};
 pub use placement::Placement;
 pub use probe::{Outcome, Probe, Verdict};
-pub use schedule::{Checks, Judged, Run, Start};
+pub use schedule::{CheckResult, Checks, Run, Start};
 pub use script::ScriptCheck;
 pub use spec::{CheckSpec, InvalidCheck, SpecError};
 pub(crate) use target::{Target, host_and_port};

@@ -1,6 +1,6 @@
 //! One run of a check, its outcome, and what that means. Plain values.
 
-use super::capture::Captured;
+use super::capture::CapturedOutput;
 use super::kind::TlsOptions;
 use lictor_catalog::Status;
 use lictor_catalog::model::Secret;
@@ -83,14 +83,14 @@ pub enum Probe {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// An HTTP response; `reason` as the server wrote it.
-    Answered { code: u16, reason: String, body: Captured },
+    Answered { code: u16, reason: String, body: CapturedOutput },
     /// A TCP connection was established, a UDP peer did not refuse the datagram, a gRPC service is healthy, or an HTTP/2
     /// ping was answered.
     Connected,
     /// A process ended by itself: `None` when a signal ended it.
-    Exited { code: Option<i32>, output: Captured },
+    Exited { code: Option<i32>, output: CapturedOutput },
     /// A process did not end in time and was killed, with all processes that it started.
-    TimedOut { output: Captured },
+    TimedOut { output: CapturedOutput },
     /// The probe could not be made, or failed. The text has the reason.
     Failed(String),
     /// The agent lacked a resource for the probe, such as file descriptors or processes. That says nothing about the

@@ -44,7 +44,7 @@ pub struct Start {
 
 /// A result that takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judged {
+pub struct CheckResult {
     pub key: Arc<str>,
     /// `None` when the status stays, because the run says nothing about it.
     pub status: Option<Status>,
@@ -201,7 +201,7 @@ impl Checks {
     }
 
     /// A run has ended. Returns its result if that takes effect; late outcomes of removed checks do not.
-    pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome) -> Option<Judged> {
+    pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome) -> Option<CheckResult> {
         let Running { key, pool } = self.running.remove(&run)?;
         self.pools[pool].running -= 1;
         let runner = self.runners.get_mut(&key)?;
@@ -222,7 +222,7 @@ impl Checks {
             return None;
         }
         if let Some(what) = lacking {
-            return Some(Judged {
+            return Some(CheckResult {
                 key,
                 status: None,
                 output: format!("Not checked, the status is the last known: {what}"),
@@ -234,7 +234,7 @@ impl Checks {
         };
         let verdict = runner.spec.kind.judge(outcome, runner.spec.run_timeout())?;
         let status = runner.thresholds.count(&verdict)?;
-        Some(Judged { key, status: Some(status), output: verdict.output })
+        Some(CheckResult { key, status: Some(status), output: verdict.output })
     }
 
     /// Whether a check runs at an interval.
@@ -334,7 +334,7 @@ impl Checks {
 
 #[cfg(test)]
 mod tests {
-    use super::super::capture::Captured;
+    use super::super::capture::CapturedOutput;
     use super::*;
     use proptest::prelude::*;
     use serde_json::json;
@@ -450,7 +450,7 @@ mod tests {
         assert_eq!(begun.len(), SCRIPTS_MAX);
         checks.begin(now, &key("t"), tcp(), None);
         assert_eq!(checks.start_due(checks.deadline().unwrap(), 4096).len(), 1);
-        checks.outcome(now, begun[0].run, &Outcome::Exited { code: Some(0), output: Captured::default() });
+        checks.outcome(now, begun[0].run, &Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
         assert_eq!(checks.deadline().map(|at| at <= now), Some(true), "a place became free");
     }
 

@@ -1,6 +1,6 @@
 //! Script checks: exit code 0 passes, 1 warns, everything else is critical. The program is started without a shell.
 
-use super::capture::Captured;
+use super::capture::CapturedOutput;
 use super::probe::{Outcome, Probe, Verdict};
 use lictor_base::time::format_duration;
 use lictor_catalog::Status;
@@ -41,7 +41,7 @@ impl ScriptCheck {
 }
 
 /// The end of the output and, if it was cut, how much of it that is.
-fn shown(output: &Captured) -> String {
+fn shown(output: &CapturedOutput) -> String {
     if output.cut() {
         format!("Captured {} of {} bytes\n...\n{}", output.tail.len(), output.total, output.text())
     } else {

@@ -1,7 +1,7 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
 use super::remote::RemoteState;
-use super::{FAILED_BACKOFF_MAX, Fetched, Sync, SyncEffect, SyncError, SyncTicket, Unit, scale};
+use super::{FAILED_BACKOFF_MAX, FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit, scale};
 use crate::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -18,7 +18,7 @@ impl Sync {
         &mut self,
         now: Instant,
         ticket: SyncTicket,
-        result: Result<Fetched, SyncError>,
+        result: Result<FetchResult, SyncError>,
         local: &mut Local,
         rng: &mut Rng,
         effects: &mut Vec<SyncEffect>,
@@ -33,10 +33,10 @@ impl Sync {
                 let was_blind =
                     now < self.blind_until && self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
                 let remote = match fetched {
-                    Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
+                    FetchResult::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
                         self.remote.take().unwrap_or_default()
                     }
-                    Fetched::Rows(store) => {
+                    FetchResult::Rows(store) => {
                         self.fingerprint = store.fingerprint().filter(|_| overlapping.is_empty());
                         self.blind_until = now + BLIND_REWRITE_INTERVAL;
                         let mut remote = RemoteState::read(&store, &local.node().name);
@@ -45,7 +45,7 @@ impl Sync {
                         }
                         remote
                     }
-                    Fetched::Unchanged => self.remote.take().unwrap_or_default(),
+                    FetchResult::Unchanged => self.remote.take().unwrap_or_default(),
                 };
                 self.replace_remote(remote, local);
                 self.denied.clear();

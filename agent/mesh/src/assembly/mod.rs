@@ -28,7 +28,7 @@ pub enum Source {
 
 /// Why no snapshot can be built. One is built as soon as the cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Incomplete {
+pub enum SnapshotError {
     #[error("{0} does not exist")]
     Missing(Resource),
     #[error("{resource} cannot be read: {reason}")]
@@ -38,7 +38,7 @@ pub enum Incomplete {
 }
 
 /// Why an attempt has produced no snapshot; `None` if a resource has not arrived yet.
-pub(crate) type AssemblyError = Option<Incomplete>;
+pub(crate) type AssemblyError = Option<SnapshotError>;
 
 /// The value of a resource, which must have this variant of [`Data`].
 macro_rules! read {
@@ -86,9 +86,9 @@ impl<'a> Assembly<'a> {
             None => Err(None),
             Some(data @ (Data::Refused(reason) | Data::Unknown(reason))) => {
                 self.unknown_reads += usize::from(matches!(data, Data::Unknown(_)));
-                Err(Some(Incomplete::Refused { resource: resource.clone(), reason: Arc::clone(reason) }))
+                Err(Some(SnapshotError::Refused { resource: resource.clone(), reason: Arc::clone(reason) }))
             }
-            Some(data) => value(data).ok_or_else(|| Some(Incomplete::Missing(resource.clone()))),
+            Some(data) => value(data).ok_or_else(|| Some(SnapshotError::Missing(resource.clone()))),
         };
         self.is_waiting |= matches!(result, Err(None));
         self.needs.insert(resource);
@@ -148,7 +148,9 @@ impl<'a> Assembly<'a> {
             }
             Some(ServiceKind::MeshGateway) if is_denied => Role::MeshGateway(MeshGateway::default()),
             Some(ServiceKind::MeshGateway) => Role::MeshGateway(self.mesh_gateway(&registration.datacenter, previous)?),
-            _ => return Err(Some(Incomplete::Kind { id: registration.id.clone(), kind: registration.kind.clone() })),
+            _ => {
+                return Err(Some(SnapshotError::Kind { id: registration.id.clone(), kind: registration.kind.clone() }));
+            }
         };
         let warnings = std::mem::take(&mut self.warnings).into();
         Ok(Snapshot { registration, roots: roots?, mesh: mesh?, role, warnings })
@@ -399,7 +401,7 @@ fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, AssemblyEr
 }
 
 fn or_default<T: Default>(result: Result<T, AssemblyError>) -> Result<T, AssemblyError> {
-    if let Err(Some(Incomplete::Missing(_))) = result { Ok(T::default()) } else { result }
+    if let Err(Some(SnapshotError::Missing(_))) = result { Ok(T::default()) } else { result }
 }
 
 /// A chain that leads straight to these instances.

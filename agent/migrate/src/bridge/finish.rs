@@ -5,7 +5,7 @@ use super::plan::ClusterState;
 use super::{BridgeError, Context, LOG};
 use crate::snapshot::{self, Snapshot, Target};
 use futures_util::future::join_all;
-use lictor_api::authorize::By;
+use lictor_api::authorize::Submitter;
 use lictor_api::call::Method;
 use lictor_api::forward::consul::{ConsulError, TIMEOUT, escape};
 use lictor_api::host::{Host, sleep, unless};
@@ -86,7 +86,7 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     drop(archive);
     let id = host.rng().number();
     let delayed = delayed_keys(context, &store).await?;
-    let count = stage(*host, id, &store, By::Leader).await;
+    let count = stage(*host, id, &store, Submitter::Leader).await;
     let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
     // This brings the last external nodes, and finds an agent that has returned meanwhile.
     Mirror::default().reconcile(context, &mut read_catalog(context, 0).await?.0).await?;

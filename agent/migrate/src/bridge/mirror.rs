@@ -6,9 +6,9 @@ use super::{BridgeError, Context, RETRY_DELAY, finish};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
+use lictor_api::forward::confirmed_view;
 use lictor_api::forward::consul::{ConsulError, TIMEOUT, escape};
-use lictor_api::forward::current;
 use lictor_api::host::{Host, sleep, unless};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Command, Deregister, Store};
@@ -63,7 +63,7 @@ fn by_name(mut members: Vec<Member>) -> BTreeMap<Arc<str>, Member> {
 pub(super) async fn read_lictor<H: Host>(
     Context { host, bridge, .. }: &Context<'_, H>,
 ) -> Result<ClusterState, BridgeError> {
-    let view = current(*host, host.now() + TIMEOUT)
+    let view = confirmed_view(*host, host.now() + TIMEOUT)
         .await
         .ok()
         .filter(|view| view.leading && view.store.bridge() == Some(bridge));
@@ -199,7 +199,7 @@ async fn act<H: Host>(
     match (cluster, action) {
         (Cluster::Consul, Action::Prune(node)) => error = consul.prune(&node).await.err().map(Into::into),
         (Cluster::Lictor, Action::Prune(node)) => {
-            let _ = host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await;
+            let _ = host.act(AgentAction::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await;
         }
         (_, Action::EndSessions(node)) => error = end_sessions(context, &node).await.err().map(Into::into),
         (_, Action::Write(writes)) => {

@@ -15,7 +15,7 @@ pub use state::{State, StateError};
 
 use crate::report::Report;
 use lictor_catalog::{Index, Store};
-use lictor_core::archive::{self, Meta, Unfit};
+use lictor_core::archive::{self, ArchiveError, Meta};
 use std::io::Read;
 
 /// How Consul's `state.bin` begins: a map whose one key is `LastIndex`.
@@ -52,7 +52,7 @@ pub struct Count {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Archive(#[from] Unfit),
+    Archive(#[from] ArchiveError),
     #[error(transparent)]
     State(#[from] StateError),
 }

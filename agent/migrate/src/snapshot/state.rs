@@ -57,7 +57,7 @@ pub(super) enum RowError {
     #[error(transparent)]
     Registration(#[from] lictor_api::http::registration::Bad),
     #[error(transparent)]
-    Rules(#[from] lictor_api::acl::rules::BadRules),
+    Rules(#[from] lictor_api::acl::rules::RulesError),
     #[error("{0}")]
     Template(lictor_catalog::model::BadTemplate),
     #[error(transparent)]

@@ -253,7 +253,7 @@ fn damage_is_reported_as_such_and_not_as_its_effect() {
     assert_eq!(notes(&snapshot.report.unwrap()), [("config entries", 1)]);
     let damaged = patch(state.clone(), "\u{2}", b"\x63");
     let error = unpack(&archive(&damaged, &state)[..], Target::default()).unwrap_err();
-    assert!(matches!(error, Error::Archive(Unfit::Checksum("state.bin"))), "{error}");
+    assert!(matches!(error, Error::Archive(ArchiveError::Checksum("state.bin"))), "{error}");
     let error = unpack(&archive(&damaged, &damaged)[..], Target::default()).unwrap_err();
     assert!(matches!(error, Error::State(StateError::Type(0x63))), "{error}");
 }

@@ -1,12 +1,12 @@
 //! Why an agent does not start.
 
-use crate::background::enrol::EnrolError;
+use crate::background::enrol::AutoConfigError;
 use crate::net::sockets::BindError;
 use crate::preflight::PreflightError;
 use crate::reload::ApplyError;
 use crate::storage::datadir::DataDirError;
 use crate::storage::duplicate::DuplicateError;
-use crate::storage::keyring::KeyringError;
+use crate::storage::keyring::KeyringFileError;
 use crate::storage::log_store::LogStoreError;
 use crate::storage::records::RecordsError;
 use crate::storage::takeover::TakeoverError;
@@ -14,8 +14,8 @@ use crate::storage::tokens::TokenFileError;
 use crate::telemetry::audit::AuditError;
 use crate::telemetry::log::LogError;
 use crate::tls::TlsError;
-use lictor_core::server::role::CannotStart;
-use lictor_gossip::BadKey;
+use lictor_core::server::role::RoleStartError;
+use lictor_gossip::KeyLengthError;
 use std::io;
 
 /// Why an agent does not start. The variants are in the order of the start.
@@ -32,7 +32,7 @@ pub(crate) enum StartError {
     #[error("{0}")]
     Config(String),
     #[error(transparent)]
-    Enrol(#[from] EnrolError),
+    Enrol(#[from] AutoConfigError),
     #[error(transparent)]
     Preflight(#[from] PreflightError),
     #[error("cannot generate random data: {0}")]
@@ -40,7 +40,7 @@ pub(crate) enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(transparent)]
-    Keyring(#[from] KeyringError),
+    Keyring(#[from] KeyringFileError),
     #[error(transparent)]
     Tokens(#[from] TokenFileError),
     #[error(transparent)]
@@ -54,13 +54,13 @@ pub(crate) enum StartError {
     LogStore(#[from] LogStoreError),
     /// The log store is readable, but consensus cannot start from its content.
     #[error(transparent)]
-    Role(#[from] CannotStart),
+    Role(#[from] RoleStartError),
     #[error(transparent)]
     Records(#[from] RecordsError),
     #[error(transparent)]
     Takeover(#[from] TakeoverError),
     #[error("encrypt: {0}")]
-    GossipKey(#[from] BadKey),
+    GossipKey(#[from] KeyLengthError),
     #[error("cannot create a thread: {0}")]
     Thread(io::Error),
     #[error(transparent)]

@@ -41,7 +41,7 @@ use lictor_api::state::State;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_config::{Options, Resolved};
-use lictor_core::effect::Ending;
+use lictor_core::effect::ExitReason;
 use lictor_core::order::Reloaded;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -150,7 +150,7 @@ pub struct RunningAgent {
     pub node_id: Uuid,
     pub handle: Arc<Handle>,
     /// Receives the reason when the agent ends by itself.
-    pub endings: mpsc::UnboundedReceiver<Ending>,
+    pub endings: mpsc::UnboundedReceiver<ExitReason>,
     /// Requests to read the configuration again, each with the channel for its result.
     pub reloads: mpsc::Receiver<oneshot::Sender<Reloaded>>,
     pub live: Reloadable,

@@ -12,8 +12,8 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
 use lictor_config::{Options, Resolved};
-use lictor_core::agent::{self, Agent, Parts};
-use lictor_core::owned::Owned;
+use lictor_core::agent::{self, Agent, AgentComponents};
+use lictor_core::owned::LocalRegistry;
 use lictor_core::server::role::Role;
 use lictor_core::wan::WanPool;
 use lictor_gossip::{Gossip, GossipConfig, Identity};
@@ -41,9 +41,9 @@ impl StateMachineBuilder<'_> {
         let now = clock::now();
         let settings = owned_settings(self.config, self.identity.node_id);
         let proxy_ports = Some(self.options.proxy_ports().clone());
-        let owned = Owned::start_with(settings, proxy_ports, registrations, self.rng.split(), now);
+        let owned = LocalRegistry::start_with(settings, proxy_ports, registrations, self.rng.split(), now);
         let gossip = self.lan_pool(role.as_ref(), now)?;
-        let mut agent = Agent::new(Parts { facts: Arc::clone(self.facts), gossip, role, owned });
+        let mut agent = Agent::new(AgentComponents { facts: Arc::clone(self.facts), gossip, role, owned });
         let wan = self.add_wan_pool(&mut agent, now)?;
         Ok(StateMachine { agent, wan })
     }

@@ -13,7 +13,7 @@ use lictor_api::tasks::{
 };
 use lictor_config::Resolved;
 use lictor_config::entries::MeshBootstrap;
-use lictor_core::effect::Ending;
+use lictor_core::effect::ExitReason;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
@@ -26,7 +26,7 @@ pub(super) fn spawn(
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
     peers: &Peers,
-    endings: &UnboundedSender<Ending>,
+    endings: &UnboundedSender<ExitReason>,
 ) {
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
@@ -42,7 +42,7 @@ pub(super) fn spawn(
                 tasks.spawn(async move {
                     // It returns only when the agent must give up.
                     let reason = join::run(&*host, addresses, service_manager::ready).await;
-                    let _ = endings.send(Ending::Fatal(reason));
+                    let _ = endings.send(ExitReason::Fatal(reason));
                 })
             }
             Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),

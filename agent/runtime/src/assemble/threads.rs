@@ -6,7 +6,7 @@ use crate::driver::effects::EffectRunner;
 use crate::handle::Handle;
 use crate::storage::disk;
 use lictor_core::agent::Agent;
-use lictor_core::effect::{Ending, Job};
+use lictor_core::effect::{ExitReason, Job};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -30,23 +30,23 @@ pub(super) fn spawn_state_machine(agent: Agent, runner: EffectRunner) -> io::Res
 pub(super) fn spawn_disk(
     log: ServerLog,
     handle: &Arc<Handle>,
-    endings: &UnboundedSender<Ending>,
+    endings: &UnboundedSender<ExitReason>,
 ) -> io::Result<(Sender<Job>, JoinHandle<()>)> {
     let endings = endings.clone();
     disk::start(log.store, log.reopen, Arc::clone(handle), move |problem| {
-        let _ = endings.send(Ending::Fatal(problem));
+        let _ = endings.send(ExitReason::Fatal(problem));
     })
 }
 
 /// Ends the process when the thread that holds it panics.
-struct PanicGuard(UnboundedSender<Ending>);
+struct PanicGuard(UnboundedSender<ExitReason>);
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let thread = std::thread::current().name().unwrap_or_default().to_owned();
             let problem = format!("the {thread} thread stopped at a bug of lictor; its message is above: report it");
-            let _ = self.0.send(Ending::Fatal(problem));
+            let _ = self.0.send(ExitReason::Fatal(problem));
         }
     }
 }

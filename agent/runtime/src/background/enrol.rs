@@ -35,7 +35,7 @@ const MACHINE: &str = "auto-config-id";
 
 /// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EnrolError {
+pub(crate) enum AutoConfigError {
     #[error("{}: cannot be read: {cause}", path.display())]
     Read { path: PathBuf, cause: io::Error },
     #[error("{}: cannot be written: {cause}", path.display())]
@@ -60,7 +60,7 @@ async fn retry_until_success<T>(subject: &'static str, mut request: impl AsyncFn
 }
 
 /// The settings that servers gave to this agent, now or at an earlier start, as a configuration in JSON.
-pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> Result<String, EnrolError> {
+pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> Result<String, AutoConfigError> {
     let file = config.data_dir.as_ref().map(|dir| dir.join(FILE));
     if let Some(file) = &file
         && let Some(saved) = read_settings(file)?
@@ -74,19 +74,20 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
     Ok(with_server_addresses(received, introduction))
 }
 
-fn read_settings(path: &Path) -> Result<Option<String>, EnrolError> {
+fn read_settings(path: &Path) -> Result<Option<String>, AutoConfigError> {
     match std::fs::read_to_string(path) {
         Ok(saved) if is_complete(&saved) => Ok(Some(saved)),
-        Ok(_) => Err(EnrolError::Damaged { path: path.to_owned() }),
+        Ok(_) => Err(AutoConfigError::Damaged { path: path.to_owned() }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(cause) => Err(EnrolError::Read { path: path.to_owned(), cause }),
+        Err(cause) => Err(AutoConfigError::Read { path: path.to_owned(), cause }),
     }
 }
 
-async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<String, EnrolError> {
+async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<String, AutoConfigError> {
     let token = match &introduction.token_file {
         Some(path) if introduction.token.reveal().is_empty() => {
-            let text = std::fs::read_to_string(path).map_err(|cause| EnrolError::Read { path: path.clone(), cause })?;
+            let text =
+                std::fs::read_to_string(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
             text.trim().to_owned()
         }
         _ => introduction.token.reveal().to_owned(),
@@ -104,8 +105,8 @@ async fn request_settings(config: &Resolved, introduction: &Introduction) -> Res
     Ok(retry_until_success("waiting for settings from the servers", attempt).await)
 }
 
-fn write(path: &Path, text: &str) -> Result<(), EnrolError> {
-    replace(path, text.as_bytes()).map_err(|cause| EnrolError::Write { path: path.to_owned(), cause })
+fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
+    replace(path, text.as_bytes()).map_err(|cause| AutoConfigError::Write { path: path.to_owned(), cause })
 }
 
 /// An empty file is a valid configuration, which would switch ACLs off.
@@ -121,12 +122,12 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
 }
 
 /// Saved before the first request, whose response may be lost.
-fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, EnrolError> {
+fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, AutoConfigError> {
     let file = data_dir.map(|dir| dir.join(MACHINE));
     if let Some(id) = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()) {
         return Ok(id);
     }
-    let id = random_uuid().map_err(EnrolError::Random)?;
+    let id = random_uuid().map_err(AutoConfigError::Random)?;
     if let Some(file) = &file {
         write(file, &id.to_string())?;
     }

@@ -2,7 +2,7 @@
 
 use crate::handle::Handle;
 use crate::os::{clock, service_manager};
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
 use lictor_core::effect::Answer;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ pub async fn notify_watchdog(handle: Arc<Handle>) {
     let Some(limit) = service_manager::watchdog_timeout() else { return };
     loop {
         tokio::time::sleep(limit / 3).await;
-        if handle.act(Act::Turn, clock::now() + limit).await == Answer::Done {
+        if handle.act(AgentAction::Turn, clock::now() + limit).await == Answer::Done {
             service_manager::notify_watchdog();
         }
     }

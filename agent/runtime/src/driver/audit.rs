@@ -2,7 +2,7 @@
 
 use super::dispatch::Dispatcher;
 use crate::telemetry::audit::{Audit, Line};
-use lictor_api::acl::{Stranger, Who};
+use lictor_api::acl::{Principal, TokenError};
 use lictor_api::authorize;
 use lictor_api::call::{Call, Reply};
 use lictor_api::host::Host as _;
@@ -26,9 +26,9 @@ impl<'a> AuditRecord<'a> {
         let caller = authorize::identify(host, &host.view(), &secret).await;
         // `down_policy` stands in with anyone, or with the nil accessor.
         let is_resolved = caller.as_ref().is_ok_and(|caller| match caller.who {
-            Who::Anyone => !host.speakers().enabled(),
-            Who::Token(accessor) => !accessor.is_nil(),
-            Who::Anonymous | Who::Recovery(_) => true,
+            Principal::Anyone => !host.speakers().enabled(),
+            Principal::Token(accessor) => !accessor.is_nil(),
+            Principal::Anonymous | Principal::Recovery(_) => true,
         });
         let is_forwardable = !is_resolved
             && matches!(routes::find(host.facts(), call), Found::Route(route, _)
@@ -40,7 +40,7 @@ impl<'a> AuditRecord<'a> {
         self.line.record(reply);
         // Some routes refuse a token with 500. It stays unknown even if it has arrived since.
         self.unresolved.take_if(|_| {
-            matches!(reply.status, 403 | 500) && reply.body.ends_with(Stranger::Unknown.to_string().as_bytes())
+            matches!(reply.status, 403 | 500) && reply.body.ends_with(TokenError::Unknown.to_string().as_bytes())
         });
         let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
         if let Some(secret) = self.unresolved.as_ref().filter(|_| self.is_forwardable && token_accepted)
@@ -54,7 +54,7 @@ impl<'a> AuditRecord<'a> {
 impl Drop for AuditRecord<'_> {
     fn drop(&mut self) {
         if let Some(secret) = self.unresolved.as_ref().filter(|_| self.host.facts().config.server)
-            && let Ok(caller) = authorize::identify_here(self.host, &self.host.view(), secret)
+            && let Ok(caller) = authorize::identify_locally(self.host, &self.host.view(), secret)
         {
             self.line.identify(&caller);
         }

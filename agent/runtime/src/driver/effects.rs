@@ -15,7 +15,7 @@ use crate::storage::peers::Peers;
 use crate::storage::writer::LocalWriter;
 use crate::storage::{duplicate, hold, keyring};
 use crate::telemetry::meter::Metric;
-use lictor_api::authorize::{self, By};
+use lictor_api::authorize::{self, Submitter};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
 use lictor_api::tasks::join;
@@ -23,7 +23,7 @@ use lictor_api::{forward, hub, rpc};
 use lictor_catalog::{Command, Store};
 use lictor_consensus::News;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
-use lictor_core::effect::{Effect, Ending, Job, ServerClaim, WanEffect};
+use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, WanEffect};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
@@ -53,7 +53,7 @@ pub struct EffectRunner {
     /// Absent on client agents.
     pub disk: Option<Sender<Job>>,
     pub files: LocalWriter,
-    pub endings: UnboundedSender<Ending>,
+    pub endings: UnboundedSender<ExitReason>,
     pub peers: Vec<SocketAddr>,
 }
 
@@ -106,7 +106,7 @@ impl EffectRunner {
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 task::spawn(async move {
-                    let outcome = rows::aliased(&*dispatcher, (&node, &service), token).await;
+                    let outcome = rows::alias_status(&*dispatcher, (&node, &service), token).await;
                     let _ = dispatcher.handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
                 });
             }
@@ -192,7 +192,7 @@ impl EffectRunner {
         let replaced = touched.all;
         self.hub.published(Arc::clone(&view), touched);
         let old = self.handle.view.swap(Arc::clone(&view));
-        if forward::other_leadership(&old, &view) {
+        if forward::leadership_differs(&old, &view) {
             self.handle.leadership.send_modify(|changes| *changes += 1);
         }
         if view.leading && !old.leading {
@@ -222,7 +222,7 @@ impl EffectRunner {
             self.hub.told(Arc::clone(&local));
         }
         self.handle.show_local(&local);
-        if forward::other_servers(&before, &local, &self.handle.facts.config.datacenter) {
+        if forward::servers_differ(&before, &local, &self.handle.facts.config.datacenter) {
             self.handle.leadership.send_modify(|changes| *changes += 1);
         }
     }
@@ -269,7 +269,7 @@ impl EffectRunner {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
             let token = dispatcher.speakers.credential(&credential);
-            let result = authorize::submit(&*dispatcher, command, By::Token(&token), || send(Event::Held)).await;
+            let result = authorize::submit(&*dispatcher, command, Submitter::Token(&token), || send(Event::Held)).await;
             send(Event::Pushed { ticket, result });
         });
     }
@@ -280,7 +280,7 @@ impl EffectRunner {
             let send = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
-            let rows = rows::own_rows(&*dispatcher, known, || send(Event::Held)).await;
+            let rows = rows::fetch_own_rows(&*dispatcher, known, || send(Event::Held)).await;
             send(Event::Fetched { ticket, rows });
         });
     }

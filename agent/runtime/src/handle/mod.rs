@@ -10,7 +10,7 @@ use crate::telemetry::meter::{self, Meter};
 use crate::tls::Tls;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use lictor_api::acl::ANYONE;
-use lictor_api::call::Act;
+use lictor_api::call::AgentAction;
 use lictor_api::http::Context;
 use lictor_base::metrics::Telemetry;
 use lictor_base::sync::lock;
@@ -135,7 +135,7 @@ impl Handle {
     /// Leaves the cluster, and returns only once the agent has drained: clients expect it to be gone after that.
     pub(crate) async fn leave(&self, deadline: Instant) -> Answer {
         let mut stopping = self.stopping.subscribe();
-        let answer = self.act(Act::Leave, deadline).await;
+        let answer = self.act(AgentAction::Leave, deadline).await;
         if answer == Answer::Done {
             let _ = stopping.changed().await;
         }
@@ -177,7 +177,7 @@ impl Handle {
     }
 
     /// Has the state machine perform an action.
-    pub async fn act(&self, act: Act, deadline: Instant) -> Answer {
+    pub async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 

@@ -1,7 +1,7 @@
 //! Finds members in the local network by multicast DNS (RFC 6762, 6763), and makes this agent findable.
 
 use lictor_base::sync::lock;
-use lictor_base::time::{BadDuration, parse_duration};
+use lictor_base::time::{ParseDurationError, parse_duration};
 use lictor_config::facts::Facts;
 use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub(crate) enum MdnsError {
     #[error("{entry:?}: {key:?} is not known; write service=, domain= or timeout=")]
     UnknownKey { entry: String, key: String },
     #[error(transparent)]
-    Timeout(#[from] BadDuration),
+    Timeout(#[from] ParseDurationError),
     #[error("{entry:?}: {cause}")]
     Search { entry: String, cause: mdns_sd::Error },
     #[error(transparent)]

@@ -6,7 +6,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Bytes};
 use lictor_base::sync::lock;
 use lictor_config::dial::{unix_path, with_host};
-use lictor_local::checks::{Captured, Outcome, Tail};
+use lictor_local::checks::{CapturedOutput, Outcome, Tail};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ async fn exec(
     container: &str,
     args: &[String],
     output_max: usize,
-) -> Result<(Option<i32>, Captured), DockerError> {
+) -> Result<(Option<i32>, CapturedOutput), DockerError> {
     let docker = Docker::new(host)?;
     let command = (container.to_owned(), args.to_vec());
     let earlier = unfinished.lock().iter().find(|program| program.command == command).map(|program| program.id.clone());
@@ -155,7 +155,7 @@ async fn read_json(response: Response) -> Result<Value, DockerError> {
 pub(super) async fn read(
     mut body: impl Body<Data = Bytes, Error = reqwest::Error> + Unpin,
     output_max: usize,
-) -> Result<Captured, DockerError> {
+) -> Result<CapturedOutput, DockerError> {
     let mut output = Tail::new(output_max);
     let mut header = Vec::with_capacity(HEADER);
     let mut left = 0;
@@ -248,7 +248,7 @@ mod tests {
         });
         let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
-        let output = Captured { tail: b"slow disk".to_vec(), total: 9 };
+        let output = CapturedOutput { tail: b"slow disk".to_vec(), total: 9 };
         assert_eq!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
         let Outcome::Failed(why) = run(&unfinished, &host, "gone", &args, 100).await else {
             panic!("no such container")

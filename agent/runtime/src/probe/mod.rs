@@ -32,7 +32,7 @@ use lictor_base::time::format_duration;
 use lictor_config::MonitorConfig;
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
-use lictor_local::checks::{Captured, Outcome, Probe, Run};
+use lictor_local::checks::{CapturedOutput, Outcome, Probe, Run};
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -222,7 +222,7 @@ impl Execution<'_> {
                     .await
             }
             Probe::Docker { container, args, timeout, output_max } => {
-                let on_timeout = Outcome::TimedOut { output: Captured::default() };
+                let on_timeout = Outcome::TimedOut { output: CapturedOutput::default() };
                 within(
                     timeout,
                     on_timeout,

@@ -5,7 +5,7 @@ use super::failed;
 use crate::os::exec::ExecErrorPipe;
 use crate::os::open_files::OpenFiles;
 use crate::os::process::{Group, OutputPipe, output_pipe};
-use lictor_local::checks::{Captured, Outcome, Tail};
+use lictor_local::checks::{CapturedOutput, Outcome, Tail};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
@@ -102,7 +102,7 @@ async fn supervise(
         }
     };
     let _complete = timeout(GRACE, rest).await;
-    let output: Captured = tail.finish();
+    let output: CapturedOutput = tail.finish();
     match end {
         End::Exited(code) => Outcome::Exited { code, output },
         End::Late => Outcome::TimedOut { output },

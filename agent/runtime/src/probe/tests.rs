@@ -1,7 +1,7 @@
 mod keep_alive;
 
 use super::*;
-use lictor_local::checks::{Captured, TlsOptions};
+use lictor_local::checks::{CapturedOutput, TlsOptions};
 use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -69,7 +69,7 @@ async fn http_sends_consuls_headers_and_keeps_the_end_of_the_body() {
     let answer = "HTTP/1.1 418 Short And Stout\r\ncontent-length: 12\r\n\r\nhello, world".to_owned();
     let (address, task) = server(vec![answer]).await;
     let outcome = run(http(format!("http://{address}/health"))).await;
-    let body = Captured { tail: b"o, world".to_vec(), total: 12 };
+    let body = CapturedOutput { tail: b"o, world".to_vec(), total: 12 };
     assert_eq!(outcome, Outcome::Answered { code: 418, reason: "Short And Stout".into(), body });
     let asked = task.await.unwrap().remove(0);
     for line in [
@@ -191,7 +191,7 @@ async fn a_server_that_never_answers_is_given_up() {
 
 #[tokio::test]
 async fn scripts_bring_their_code_and_their_output_in_order() {
-    let captured = |text: &str| Captured { tail: text.as_bytes().to_vec(), total: text.len() as u64 };
+    let captured = |text: &str| CapturedOutput { tail: text.as_bytes().to_vec(), total: text.len() as u64 };
     let outcome = run(sh("echo out; echo err >&2; echo out; exit 3", LIMIT)).await;
     assert_eq!(outcome, Outcome::Exited { code: Some(3), output: captured("out\nerr\nout\n") });
     let outcome = run(sh("kill -9 $$", LIMIT)).await;
@@ -272,7 +272,7 @@ async fn http_is_judged_by_its_status_while_the_body_goes_on() {
         outcome = run(probe) => outcome,
         outcome = server => outcome,
     };
-    let body = Captured { tail: b"ok".to_vec(), total: 2 };
+    let body = CapturedOutput { tail: b"ok".to_vec(), total: 2 };
     assert_eq!(outcome, Outcome::Answered { code: 200, reason: "OK".into(), body });
 }
 

@@ -7,6 +7,7 @@ use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_config::TlsConfig;
 use lictor_core::unserved::Unserved;
+use std::task::Poll;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 /// A keyring file that cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {cause}; mend it, or remove it so that `encrypt` counts", path.display())]
-pub struct KeyringError {
+pub struct KeyringFileError {
     path: PathBuf,
     cause: KeyringDefect,
 }
@@ -38,7 +38,7 @@ fn file(data_dir: &Path) -> PathBuf {
 }
 
 /// The keys that an agent starts with.
-pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
+pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = &config.data_dir else { return Ok(configured) };
     let copy = dir.join(CONFIGURED);
@@ -76,7 +76,7 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
 }
 
 /// The keys that an agent would start with. Nothing is written or logged.
-pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
+pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) else { return Ok(configured) };
     match read(dir)? {
@@ -87,12 +87,12 @@ pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringError> {
 }
 
 /// The persisted keys; none if they were never changed.
-pub fn read(data_dir: &Path) -> Result<Vec<Key>, KeyringError> {
+pub fn read(data_dir: &Path) -> Result<Vec<Key>, KeyringFileError> {
     read_file(&file(data_dir))
 }
 
-fn read_file(path: &Path) -> Result<Vec<Key>, KeyringError> {
-    let unusable = |cause| KeyringError { path: path.to_owned(), cause };
+fn read_file(path: &Path) -> Result<Vec<Key>, KeyringFileError> {
+    let unusable = |cause| KeyringFileError { path: path.to_owned(), cause };
     let text = match std::fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -7,8 +7,8 @@ use lictor_catalog::store::{Damaged, Restore};
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
-    Directory as _, Identity as StoreIdentity, Integrity, LogStore, OpenError, REBUILD, Recovered, SEGMENT_BYTES,
-    SegmentOptions, Shown, Storage, Volatile, open_log, reopen_log,
+    Directory as _, DisplayPath, Identity as StoreIdentity, Integrity, LogStore, OpenError, REBUILD, Recovered,
+    SEGMENT_BYTES, SegmentOptions, Storage, Volatile, open_log, reopen_log,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ fn has_orphans(database: &Path) -> io::Result<bool> {
 }
 
 fn unreadable(path: &Path, cause: io::Error) -> OpenError {
-    OpenError::Io { path: Shown(path.to_owned()), cause }
+    OpenError::Io { path: DisplayPath(path.to_owned()), cause }
 }
 
 fn fresh_engine() -> Result<EngineId, LogStoreError> {
@@ -109,7 +109,10 @@ fn set_remains_aside(database: &Path, joins: bool) -> Result<(), OpenError> {
         return Ok(());
     }
     if !joins {
-        return Err(OpenError::Damaged { path: Shown(database.to_owned()), what: "it is missing or empty".to_owned() });
+        return Err(OpenError::Damaged {
+            path: DisplayPath(database.to_owned()),
+            what: "it is missing or empty".to_owned(),
+        });
     }
     let count = segments.set_aside()?;
     if exists {

@@ -11,7 +11,7 @@
 use super::datadir::{self, has_content};
 use crate::os::fs::private_file;
 use lictor_consensus::file::FileBackend;
-use lictor_consensus::store::{OpenError, Witness, open_database};
+use lictor_consensus::store::{FailureRecorder, OpenError, open_database};
 use lictor_local::Write;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use std::io::Write as _;
@@ -43,7 +43,7 @@ pub(crate) type StoredRecords = Vec<(String, Vec<u8>)>;
 pub struct Records {
     path: PathBuf,
     /// Closed after a full disk, until the next batch.
-    open: Option<(Database, Witness)>,
+    open: Option<(Database, FailureRecorder)>,
     /// Why nothing is written any more, after a failure.
     failure: Option<String>,
     /// No batch had ever been written when the file was opened.
@@ -115,7 +115,7 @@ fn create(path: &Path) -> Result<(), RecordsError> {
     datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES)).map_err(RecordsError::Open)
 }
 
-fn open(path: &Path) -> Result<(Database, Witness), RecordsError> {
+fn open(path: &Path) -> Result<(Database, FailureRecorder), RecordsError> {
     let opened = FileBackend::open(path).and_then(|file| open_database(file, path, CACHE_BYTES));
     opened.map_err(|error| match error {
         OpenError::Damaged { what, .. } => damaged(path, what),

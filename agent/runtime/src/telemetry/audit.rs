@@ -5,7 +5,7 @@ use super::log_file::LogFile;
 use crate::console::format;
 use crate::os::clock;
 use crate::os::throttle::throttled;
-use lictor_api::acl::{Speaker, Stranger, Who};
+use lictor_api::acl::{Caller, Principal, TokenError};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::wire::rfc3339;
@@ -52,13 +52,13 @@ pub struct Line<'a> {
 }
 
 impl Line<'_> {
-    pub(crate) fn identify(&mut self, client: &Speaker) {
+    pub(crate) fn identify(&mut self, client: &Caller) {
         self.unauthenticated = self.path == "/v1/acl/login";
         self.client = match &client.who {
-            Who::Anyone => "anyone".to_owned(),
-            Who::Anonymous => "anonymous".to_owned(),
-            Who::Token(accessor) => accessor.to_string(),
-            Who::Recovery(node) => format!("agent-recovery:{node}"),
+            Principal::Anyone => "anyone".to_owned(),
+            Principal::Anonymous => "anonymous".to_owned(),
+            Principal::Token(accessor) => accessor.to_string(),
+            Principal::Recovery(node) => format!("agent-recovery:{node}"),
         };
     }
 
@@ -101,7 +101,7 @@ impl Audit {
     }
 
     /// Begins the line of a request.
-    pub fn line(&self, call: &Call, client: &Result<Arc<Speaker>, Stranger>) -> Line<'_> {
+    pub fn line(&self, call: &Call, client: &Result<Arc<Caller>, TokenError>) -> Line<'_> {
         let mut line = self.begin("unknown token".to_owned(), call.method, &call.path, call.source);
         if let Ok(client) = client {
             line.identify(client);

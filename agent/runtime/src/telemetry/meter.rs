@@ -8,7 +8,7 @@ use super::recorder::{Buckets, Recorder};
 use crate::os::{clock, machine};
 use crate::tls::Tls;
 use lictor_api::http::Context;
-use lictor_api::http::autopilot::Tally;
+use lictor_api::http::autopilot::HealthSummary;
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
@@ -391,7 +391,7 @@ impl Meter {
             gauges.push(Row::new("runtime.sys_bytes", memory.resident as f64));
         }
         if facts.config.server && view.leading {
-            let Tally { healthy, failure_tolerance } = Tally::of(&view.servers);
+            let HealthSummary { healthy, failure_tolerance } = HealthSummary::of(&view.servers);
             gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
             gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
             gauges.extend(self.cluster.read(context, &active).into_iter().map(datacenter));

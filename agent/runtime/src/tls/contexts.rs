@@ -6,7 +6,7 @@ use lictor_api::ca::agents::validity;
 use lictor_api::ca::identity::Identity;
 use lictor_api::http::wire::rfc3339;
 use lictor_api::port::Peer;
-use lictor_config::{TlsConfig, TlsFace};
+use lictor_config::{ListenerTls, TlsConfig};
 use lictor_pki::{ClientTrust, ServerTrust, TrustStore, verify_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -92,7 +92,7 @@ pub(super) struct TlsMaterial {
     https: PortFiles,
     rpc: PortFiles,
     /// `None` until `tls.grpc` has been read.
-    pub(super) grpc: Option<(TlsFace, PortFiles)>,
+    pub(super) grpc: Option<(ListenerTls, PortFiles)>,
     /// The roots of the cluster's own authority, where it signs for agents.
     pub(super) roots: Vec<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
@@ -239,7 +239,7 @@ impl TlsMaterial {
 }
 
 /// For `map_err`: an error of TLS, with the file that is most likely its cause.
-fn unusable(port_config: &TlsFace) -> impl FnOnce(Error) -> TlsError {
+fn unusable(port_config: &ListenerTls) -> impl FnOnce(Error) -> TlsError {
     let own = port_config.own.as_ref().map(|(certificate, _)| certificate);
     let path = port_config
         .ca_file
@@ -253,7 +253,7 @@ fn unusable(port_config: &TlsFace) -> impl FnOnce(Error) -> TlsError {
 
 /// `optional`: whether a client without a certificate completes the handshake.
 fn client_verifier<'a>(
-    port_config: &TlsFace,
+    port_config: &ListenerTls,
     authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
     optional: bool,
 ) -> Result<Option<ClientVerifier>, TlsError> {
@@ -270,7 +270,7 @@ fn client_verifier<'a>(
 }
 
 fn server(
-    port_config: &TlsFace,
+    port_config: &ListenerTls,
     own: &OwnCertificate,
     clients: Option<ClientVerifier>,
 ) -> Result<ServerConfig, TlsError> {
@@ -284,12 +284,12 @@ fn server(
     Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))
 }
 
-fn versions(port_config: &TlsFace) -> Vec<&'static SupportedProtocolVersion> {
+fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion> {
     if port_config.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
 }
 
 /// The cipher suites that are allowed. Those of TLS 1.3 always are.
-fn provider(port_config: &TlsFace) -> CryptoProvider {
+fn provider(port_config: &ListenerTls) -> CryptoProvider {
     let mut provider = lictor_pki::provider();
     let is_allowed =
         |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|one| one == name));

@@ -3,7 +3,7 @@
 use lictor_api::ca::agents::validity;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
-use lictor_config::TlsFace;
+use lictor_config::ListenerTls;
 use lictor_pki::{KeyError, PrivateKey, TrustStore, Usage, describe};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -133,7 +133,7 @@ pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn authorities(port_config: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn authorities(port_config: &ListenerTls) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let mut found = port_config.ca_file.as_deref().map(certificates).transpose()?.unwrap_or_default();
     if let Some(directory) = &port_config.ca_path {
         for file in files_below(directory).map_err(|source| TlsError::Read { path: directory.clone(), source })? {
@@ -173,7 +173,7 @@ fn own((certificate, key): &(PathBuf, PathBuf)) -> Result<OwnCertificate, TlsErr
 }
 
 impl PortFiles {
-    pub(super) fn read(port_config: &TlsFace) -> Result<Self, TlsError> {
+    pub(super) fn read(port_config: &ListenerTls) -> Result<Self, TlsError> {
         let own = port_config.own.as_ref().map(own).transpose()?;
         Ok(Self { authorities: authorities(port_config)?, own })
     }

@@ -22,7 +22,7 @@ use files::{OwnCertificate, PortFiles};
 use lictor_api::port::Peer;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::{TlsConfig, TlsFace};
+use lictor_config::{ListenerTls, TlsConfig};
 use lictor_pki::explain;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
@@ -100,7 +100,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
-    pub(crate) fn configure_grpc(&self, port_config: &TlsFace) -> Result<(), TlsError> {
+    pub(crate) fn configure_grpc(&self, port_config: &ListenerTls) -> Result<(), TlsError> {
         let found = PortFiles::read(port_config)?;
         self.change(|material| material.grpc = Some((port_config.clone(), found)))
     }

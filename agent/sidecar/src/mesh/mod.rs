@@ -24,7 +24,7 @@ use crate::proxy::{Credentials, Parameters, Proxy, TlsMaterial};
 use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
-use lictor_mesh::{Agent, Incomplete, Leaf, Role, Snapshot, knows_leader};
+use lictor_mesh::{Agent, Leaf, Role, Snapshot, SnapshotError, knows_leader};
 use lictor_runtime::os::clock;
 use listeners::Listeners;
 use snapshots::Snapshots;
@@ -75,9 +75,9 @@ impl<'a> Mesh<'a> {
             while let Some(next) = self.snapshots.next().await {
                 match next {
                     Ok(snapshot) => return self.apply(&snapshot),
-                    Err(error @ Incomplete::Kind { .. }) => return Err(error.into()),
+                    Err(error @ SnapshotError::Kind { .. }) => return Err(error.into()),
                     // An agent that reaches no leader denies valid tokens too.
-                    Err(error @ Incomplete::Refused { .. }) if knows_leader(agent).await => return Err(error.into()),
+                    Err(error @ SnapshotError::Refused { .. }) if knows_leader(agent).await => return Err(error.into()),
                     Err(error) => tracing::warn!("the proxy waits: {error}"),
                 }
             }

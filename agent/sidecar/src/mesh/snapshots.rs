@@ -4,12 +4,12 @@ use crate::settings::MeshProxy;
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use lictor_base::rng::Rng;
 use lictor_catalog::mesh::ChainOverrides;
-use lictor_mesh::{Agent, Data, Incomplete, Registration, Resource, Snapshot, Source};
+use lictor_mesh::{Agent, Data, Registration, Resource, Snapshot, SnapshotError, Source};
 use lictor_runtime::os::clock;
 use std::sync::Arc;
 use std::task::Poll;
 
-pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, Incomplete>>;
+pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, SnapshotError>>;
 
 fn watch<'a>(agent: &'a impl Agent, resource: Resource) -> LocalBoxStream<'a, Data> {
     lictor_mesh::watch(agent, resource, Rng::new(clock::now().0)).boxed_local()
@@ -42,9 +42,9 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
             let chain = match data {
                 Data::Chain(chain) => chain,
                 Data::Refused(reason) => {
-                    return Poll::Ready(Some(Err(Incomplete::Refused { resource: resource.clone(), reason })));
+                    return Poll::Ready(Some(Err(SnapshotError::Refused { resource: resource.clone(), reason })));
                 }
-                _ => return Poll::Ready(Some(Err(Incomplete::Missing(resource.clone())))),
+                _ => return Poll::Ready(Some(Err(SnapshotError::Missing(resource.clone())))),
             };
             let mut merged = given.clone();
             merged.proxy.config.insert("protocol".to_owned(), chain.protocol.as_str().into());

@@ -14,7 +14,7 @@ pub(super) use storage::storage;
 use bytes::Bytes;
 use lictor_api::rpc::Failed;
 use lictor_catalog::Outcome;
-use lictor_core::effect::Pushed;
+use lictor_core::effect::PushResult;
 use uuid::Uuid;
 
 /// A bug to inject.
@@ -150,9 +150,9 @@ pub(super) const fn reaches_hub(bug: Option<Bug>, count: u64) -> bool {
 }
 
 /// The result of a push, as reported to anti-entropy.
-pub(super) fn pushed(bug: Option<Bug>, result: Pushed) -> Pushed {
+pub(super) fn pushed(bug: Option<Bug>, result: PushResult) -> PushResult {
     match (bug, result) {
-        (Some(Bug::ForgetfulSync), Pushed::Failed) => Pushed::Applied(Outcome::Done),
+        (Some(Bug::ForgetfulSync), PushResult::Failed) => PushResult::Applied(Outcome::Done),
         (_, result) => result,
     }
 }

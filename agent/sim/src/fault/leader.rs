@@ -1,14 +1,14 @@
 //! Faults of the leader in an otherwise healthy cluster, each with the requests that would expose a wrong reaction.
 
 use crate::simulation::Corruption;
-use crate::{MS, Mode, SECOND, Sight, Storm, World};
+use crate::{MS, Observation, ReadMode, SECOND, Simulation, World};
 use lictor_api::call::Method;
 
 /// The highest `raft_multiplier` in a simulation: Consul's default.
 pub(super) const MULTIPLIER_MAX: u32 = 5;
 
 /// Repairs network and disks. Returns the leader and a follower if the cluster is healthy then.
-fn repair(sim: &mut Storm) -> Option<(usize, usize)> {
+fn repair(sim: &mut Simulation) -> Option<(usize, usize)> {
     sim.heal();
     // A server does not vote for one election timeout after its start.
     let slowest = sim.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
@@ -33,7 +33,7 @@ fn put(world: &mut World, node: usize, key: &str) -> usize {
 }
 
 /// Fills the leader's disk under a write and a blocking query at each server. See `invariant/failover.rs`.
-pub(super) fn full_disk(sim: &mut Storm) -> bool {
+pub(super) fn full_disk(sim: &mut Simulation) -> bool {
     let Some((leader, follower)) = repair(sim) else { return false };
     sim.note(format!("all is repaired, then the disk of leader {leader} is full"));
     let servers = sim.machines(true);
@@ -47,13 +47,13 @@ pub(super) fn full_disk(sim: &mut Storm) -> bool {
     put(world, follower, "probe");
     world.run(SECOND);
     let last = put(world, follower, "watched");
-    world.observe(leader, Sight::LeaderDiskFull { operations: first..=last });
+    world.observe(leader, Observation::LeaderDiskFull { operations: first..=last });
     world.run_until(4 * SECOND, |world| world.history[first..].iter().all(|op| op.ended.is_some()));
     true
 }
 
 /// Makes a server with a high `raft_multiplier` the leader, cuts it off, and reads there what the others overwrite.
-pub(super) fn isolate_slow(sim: &mut Storm) -> bool {
+pub(super) fn isolate_slow(sim: &mut Simulation) -> bool {
     let Some((leader, slow)) = repair(sim) else { return false };
     sim.note(format!("all is repaired, then server {slow} restarts with a high multiplier, leads and is cut off"));
     let mut others = sim.machines(true);
@@ -70,12 +70,12 @@ pub(super) fn isolate_slow(sim: &mut Storm) -> bool {
     world.run_until(2 * SECOND, |world| world.leader() != Some(slow));
     put(world, world.leader().unwrap_or(leader), "leased");
     world.run(100 * MS);
-    world.get(slow, "leased", Mode::Default);
+    world.get(slow, "leased", ReadMode::Default);
     true
 }
 
 /// Leaves some writes on a bare majority, damages them on one follower, and restarts the servers without them first.
-pub(super) fn damage_log_end(sim: &mut Storm) -> bool {
+pub(super) fn damage_log_end(sim: &mut Simulation) -> bool {
     let Some((leader, damaged)) = repair(sim).filter(|_| sim.is_intact()) else { return false };
     let cut = (sim.below(2) == 0).then(|| sim.below(400));
     sim.note(format!("all is repaired, then all servers restart, {damaged} with a damaged log (cut: {cut:?})"));
@@ -100,7 +100,7 @@ pub(super) fn damage_log_end(sim: &mut Storm) -> bool {
 }
 
 /// A planned restart, in whatever state the cluster is.
-pub(super) fn stop(sim: &mut Storm) -> bool {
+pub(super) fn stop(sim: &mut Simulation) -> bool {
     let Some(leader) = sim.world.leader() else { return false };
     sim.note(format!("leader {leader} hands over and restarts"));
     sim.world.stop(leader);

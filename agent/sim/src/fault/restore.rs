@@ -1,7 +1,7 @@
 //! An operator restores a backup.
 
 use crate::production::Token;
-use crate::{Storm, tls};
+use crate::{Simulation, tls};
 use lictor_api::acl::digest;
 use lictor_api::port::restore;
 use lictor_catalog::model::AclPolicy;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// Restores an earlier state of this cluster, or a backup of another one.
-pub(super) fn restore(sim: &mut Storm) -> bool {
+pub(super) fn restore(sim: &mut Simulation) -> bool {
     // A restore suspends the invariants about keys and locks, so most runs have none.
     let Some(node) = sim.random_running(true).filter(|_| sim.seed % 7 >= 5) else { return false };
     let position = sim.below(sim.world.discovery.states.len());

@@ -4,7 +4,7 @@
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Instances};
 use crate::task::nanos;
-use crate::{SECOND, Storm};
+use crate::{SECOND, Simulation};
 use std::collections::BTreeMap;
 
 /// How long a server may follow a deposed leader, as in [`super::stale`], and a leader with a slow disk may trail its
@@ -14,7 +14,7 @@ const ALLOWANCE: u64 = 2 * SECOND;
 const CONVERGED_AFTER: u64 = 8 * SECOND;
 const CURRENT: u64 = SECOND / 2;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let discovery = &sim.world.discovery;
     for (name, _) in SERVICES {
         let timeline = discovery.timeline(|store| dns::expected(store, name));

@@ -2,7 +2,7 @@
 //! exist, expired ones are gone, and the catalog has each client agent's dependencies. Only a restore ever replaces the
 //! root.
 
-use crate::Storm;
+use crate::Simulation;
 use crate::node::unix_ms;
 use crate::production::Token;
 use lictor_api::acl::digest;
@@ -11,7 +11,7 @@ use lictor_catalog::Command;
 /// Maximum time from a token's expiry to its deletion.
 const DELETED_WITHIN_MS: u64 = 10_000;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let world = &sim.world;
     let Some((_, store)) = world.discovery.states.values().next_back().filter(|_| world.production) else {
         return Ok(());

@@ -1,11 +1,11 @@
 //! After healing, the catalog contains exactly what the running agents own, with `serfHealth` passing.
 
-use crate::{Node, Storm};
+use crate::{Node, Simulation};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let world = &sim.world;
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else {
         return Err("there is no leader after the calm".to_owned());

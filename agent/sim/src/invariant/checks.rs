@@ -1,10 +1,10 @@
 //! In every state of the catalog, a service has all the checks that it was registered with. Without them it would be
 //! served as healthy.
 
-use crate::Storm;
+use crate::Simulation;
 use crate::discovery::SERVICES;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     for (index, (_, store)) in &sim.world.discovery.states {
         for service in store.services() {
             let Some((_, expected)) = SERVICES.iter().find(|(name, _)| **name == *service.name) else { continue };

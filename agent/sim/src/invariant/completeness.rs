@@ -1,9 +1,9 @@
 //! An elected server holds everything that was committed in earlier epochs (Raft's paper, figure 3: leader
 //! completeness).
 
-use crate::Storm;
+use crate::Simulation;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     for election in &sim.world.logs.elections {
         let Some(agreed) = election.agreed else { continue };
         if election.held != Some(agreed) {

@@ -1,12 +1,12 @@
 //! A node that dies in a healthy cluster becomes critical within the bound, which covers SWIM's detection and one write
 //! of the leader. That it passes again when it is back is checked by [`super::catalog`].
 
-use crate::{MS, SECOND, Storm};
+use crate::{MS, SECOND, Simulation};
 
 /// Maximum time for detection, the longest suspicion in a cluster of this size, and the leader's write.
 const BOUND: u64 = 20 * SECOND;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let Some(death) = sim.death else { return Ok(()) };
     match death.critical {
         Some(at) if at - death.died <= BOUND => Ok(()),

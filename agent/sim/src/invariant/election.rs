@@ -1,9 +1,9 @@
 //! At most one server is elected in an epoch (Raft's paper, figure 3: election safety).
 
-use crate::Storm;
+use crate::Simulation;
 use std::collections::BTreeMap;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let mut leaders = BTreeMap::new();
     for election in &sim.world.logs.elections {
         let first = *leaders.entry(election.epoch).or_insert(election.node);

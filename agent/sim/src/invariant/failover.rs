@@ -1,18 +1,18 @@
 //! Within 5 s after the leader's disk fills in a healthy cluster, the pending write has a response, a new write
 //! succeeds, and blocking queries return it.
 
-use crate::{Ended, Kind, Op, SECOND, Sight, Storm};
+use crate::{Observation, Op, OpKind, OpResult, SECOND, Simulation};
 
 const BOUND: u64 = 5 * SECOND;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     for seen in &sim.world.seen {
-        let Sight::LeaderDiskFull { operations } = &seen.sight else { continue };
+        let Observation::LeaderDiskFull { operations } = &seen.sight else { continue };
         let operations = &sim.world.history[operations.clone()];
-        let [first, .., Op { kind: Kind::Put { value: written, .. }, .. }] = operations else { continue };
+        let [first, .., Op { kind: OpKind::Put { value: written, .. }, .. }] = operations else { continue };
         let served = |op: &&Op| match (&op.kind, op.ended.as_ref().filter(|(at, _)| *at <= first.begun + BOUND)) {
-            (Kind::Wait { .. }, Some((_, Ended::Found { value, .. }))) => value.as_ref() == Some(written),
-            (Kind::Put { value, .. }, Some((_, ended))) => value != written || *ended == Ended::Acked(true),
+            (OpKind::Wait { .. }, Some((_, OpResult::Found { value, .. }))) => value.as_ref() == Some(written),
+            (OpKind::Put { value, .. }, Some((_, ended))) => value != written || *ended == OpResult::Acked(true),
             _ => false,
         };
         if let Some(op) = operations.iter().rev().find(|op| !served(op)) {

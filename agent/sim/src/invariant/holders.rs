@@ -4,7 +4,7 @@
 //! holder until it releases the lock, or until the TTL has passed since it sent its last successful renewal. A session
 //! belongs to the node whose agent created it.
 
-use crate::{Ended, Kind, Op, Storm};
+use crate::{Op, OpKind, OpResult, Simulation};
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Entry, Index, KvCommand, Outcome, Refusal, SessionCommand, Store};
 use std::collections::BTreeMap;
@@ -13,11 +13,11 @@ use uuid::Uuid;
 /// How much slow clocks may extend the time for which a client relies on its lock.
 const DRIFT_PERCENT: u64 = 1;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let agreed = CommittedResults::of(sim)?;
     for (at, op) in sim.world.history.iter().enumerate() {
         agreed.check_result(op).map_err(|wrong| format!("operation {at}: {wrong}: {op:?}"))?;
-        if let (Kind::Open, Some((_, Ended::Given(id)))) = (&op.kind, &op.ended) {
+        if let (OpKind::Open, Some((_, OpResult::Given(id)))) = (&op.kind, &op.ended) {
             let session = id.parse().ok().and_then(|id: Uuid| agreed.sessions.get(&id));
             let node = &sim.world.nodes[op.node];
             let theirs = |made: &Made| made.node == node.name || node.formerly.contains(&made.node);
@@ -48,7 +48,7 @@ struct CommittedResults {
 }
 
 impl CommittedResults {
-    fn of(sim: &Storm) -> Result<Self, String> {
+    fn of(sim: &Simulation) -> Result<Self, String> {
         let mut found = Self::default();
         let mut store = Store::default();
         for agreed in &sim.world.logs.commands {
@@ -84,14 +84,15 @@ impl CommittedResults {
 
     /// Whether the client got the committed result.
     fn check_result(&self, op: &Op) -> Result<(), String> {
-        let (Kind::Lock { value, .. } | Kind::Unlock { value, .. } | Kind::Fenced { value, .. }) = &op.kind else {
+        let (OpKind::Lock { value, .. } | OpKind::Unlock { value, .. } | OpKind::Fenced { value, .. }) = &op.kind
+        else {
             return Ok(());
         };
         let agreed = self.outcomes.get(value.as_bytes()).copied();
         match &op.ended {
-            Some((_, Ended::Acked(result))) if agreed != Some(*result) => Err(format!("agreed was {agreed:?}")),
+            Some((_, OpResult::Acked(result))) if agreed != Some(*result) => Err(format!("agreed was {agreed:?}")),
             // Operations with an unknown session are refused with an error.
-            Some((_, Ended::Failed(_))) if agreed == Some(true) => Err("it was refused, and yet agreed".to_owned()),
+            Some((_, OpResult::Failed(_))) if agreed == Some(true) => Err("it was refused, and yet agreed".to_owned()),
             _ => Ok(()),
         }
     }
@@ -105,7 +106,7 @@ struct Tenure<'a> {
     until: u64,
 }
 
-fn check_mutual_exclusion(sim: &Storm, agreed: &CommittedResults) -> Result<(), String> {
+fn check_mutual_exclusion(sim: &Simulation, agreed: &CommittedResults) -> Result<(), String> {
     let history = &sim.world.history;
     let mut tenures: Vec<Tenure<'_>> =
         history.iter().enumerate().filter_map(|(at, _)| tenure(history, at, agreed)).collect();
@@ -130,23 +131,23 @@ fn check_mutual_exclusion(sim: &Storm, agreed: &CommittedResults) -> Result<(), 
 /// The time during which the client of this operation may rely on the lock.
 fn tenure<'a>(history: &'a [Op], at: usize, agreed: &CommittedResults) -> Option<Tenure<'a>> {
     let op = &history[at];
-    let Kind::Lock { key, session, .. } = &op.kind else { return None };
-    let Some((from, Ended::Acked(true))) = op.ended else { return None };
+    let OpKind::Lock { key, session, .. } = &op.kind else { return None };
+    let Some((from, OpResult::Acked(true))) = op.ended else { return None };
     let made = agreed.sessions.get(session)?;
     let releases = |op: &&Op| match &op.kind {
-        Kind::Unlock { key: theirs, session: given, .. } => theirs == key && given == session,
-        Kind::Close { session: closed } => closed == session,
+        OpKind::Unlock { key: theirs, session: given, .. } => theirs == key && given == session,
+        OpKind::Close { session: closed } => closed == session,
         _ => false,
     };
     // Another operation of the same session may have released the lock. A client does not rely on a lock after it has
     // released it, or may have: a release without a response may still be carried out.
     let ended_before =
-        |end: &Op| end.ended.as_ref().is_some_and(|(at, end)| *at <= op.begun && !matches!(end, Ended::Unknown));
+        |end: &Op| end.ended.as_ref().is_some_and(|(at, end)| *at <= op.begun && !matches!(end, OpResult::Unknown));
     let released_at = history.iter().filter(releases).filter(|end| !ended_before(end));
     let released_at = released_at.map(|end| end.begun).min().unwrap_or(u64::MAX);
     let renews = |renewal: &&Op| match (&renewal.kind, &renewal.ended) {
-        (Kind::Renew { session: renewed }, Some((_, Ended::Acked(true)))) => renewed == session,
-        (Kind::Open, Some((_, Ended::Given(id)))) => id.parse() == Ok(*session),
+        (OpKind::Renew { session: renewed }, Some((_, OpResult::Acked(true)))) => renewed == session,
+        (OpKind::Open, Some((_, OpResult::Given(id)))) => id.parse() == Ok(*session),
         _ => false,
     };
     let renewed = history.iter().filter(renews).map(|renewal| renewal.begun).max()?;

@@ -2,14 +2,14 @@
 //! & Wing 1990), including the reads after the recovery phase.
 
 use crate::linear::{self, Action, Operation};
-use crate::{Ended, Kind, Mode, Op, Storm};
+use crate::{Op, OpKind, OpResult, ReadMode, Simulation};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The value that each `ModifyIndex` of a key stood for, according to reads.
 type Known<'a> = BTreeMap<(&'a str, u64), &'a str>;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let history = &sim.world.history;
     let known: Known<'_> = history.iter().filter_map(read).collect();
     let agreed: BTreeSet<_> = sim.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
@@ -37,9 +37,9 @@ fn value(command: &Command) -> Option<&[u8]> {
 }
 
 fn read(op: &Op) -> Option<((&str, u64), &str)> {
-    let (Kind::Get { key, .. } | Kind::Wait { key, .. }) = &op.kind else { return None };
+    let (OpKind::Get { key, .. } | OpKind::Wait { key, .. }) = &op.kind else { return None };
     match &op.ended {
-        Some((_, Ended::Found { value: Some(value), modified, .. })) => Some(((key, *modified), value)),
+        Some((_, OpResult::Found { value: Some(value), modified, .. })) => Some(((key, *modified), value)),
         _ => None,
     }
 }
@@ -48,24 +48,25 @@ fn read(op: &Op) -> Option<((&str, u64), &str)> {
 fn operation(op: &Op, known: &Known<'_>) -> Option<Operation> {
     let ended = op.ended.as_ref().map(|(at, end)| (*at, end));
     let acked = match ended {
-        Some((_, Ended::Failed(_))) => return None,
-        Some((_, Ended::Acked(matched))) => Some(*matched),
+        Some((_, OpResult::Failed(_))) => return None,
+        Some((_, OpResult::Acked(matched))) => Some(*matched),
         _ => None,
     };
     let (key, action) = match (&op.kind, ended) {
-        (Kind::Put { key, value }, _) => (key, Action::Put(value.clone())),
-        (Kind::Delete { key }, _) => (key, Action::Delete),
-        (Kind::Cas { key, value, index }, _) => {
+        (OpKind::Put { key, value }, _) => (key, Action::Put(value.clone())),
+        (OpKind::Delete { key }, _) => (key, Action::Delete),
+        (OpKind::Cas { key, value, index }, _) => {
             let held = known.get(&(key.as_str(), *index)).map(|value| (*value).to_owned());
             // An index that was never read stands for a value that no operation wrote.
             let expect = if *index == 0 { None } else { held.or_else(|| Some(format!("at index {index}"))) };
             (key, Action::Cas { expect, value: value.clone(), matched: acked })
         }
-        (Kind::Get { key, mode: Mode::Default | Mode::Consistent }, Some((_, Ended::Found { value, .. }))) => {
-            (key, Action::Read(value.clone()))
-        }
+        (
+            OpKind::Get { key, mode: ReadMode::Default | ReadMode::Consistent },
+            Some((_, OpResult::Found { value, .. })),
+        ) => (key, Action::Read(value.clone())),
         _ => return None,
     };
-    let certain = ended.filter(|(_, end)| **end != Ended::Unknown).map(|(at, _)| at);
+    let certain = ended.filter(|(_, end)| **end != OpResult::Unknown).map(|(at, _)| at);
     Some(Operation { key: key.clone(), begun: op.begun, ended: certain, action })
 }

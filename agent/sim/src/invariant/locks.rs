@@ -2,7 +2,7 @@
 //! only when it is free and its lock-delay has passed. And a session ends only for a reason: never before its TTL has
 //! passed, even if the leader changed meanwhile (Burrows 2006, §2.4).
 
-use crate::{Agreed, Storm};
+use crate::{CommittedCommand, Simulation};
 use lictor_catalog::model::{LOCK_DELAY_MAX, Session};
 use lictor_catalog::{AllowAll, Command, Entry, Index, Query, Rows, SessionCommand, Status, Store};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use uuid::Uuid;
 type Locks = BTreeMap<String, (Option<Uuid>, u64)>;
 type Sessions = BTreeMap<Uuid, Arc<Session>>;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let mut replay = Replay::default();
     for agreed in &sim.world.logs.commands {
         replay.entry(agreed).map_err(|wrong| format!("entry {}: {wrong}", agreed.index))?;
@@ -38,7 +38,7 @@ struct Replay {
 }
 
 impl Replay {
-    fn entry(&mut self, agreed: &Agreed) -> Result<(), String> {
+    fn entry(&mut self, agreed: &CommittedCommand) -> Result<(), String> {
         let now = agreed.time_ms;
         let command = &agreed.command;
         if now < self.time_ms {

@@ -1,10 +1,10 @@
 //! If two logs have a record of the same epoch at the same index, they are equal up to there (Raft's paper, figure 3:
 //! log matching).
 
-use crate::Storm;
+use crate::Simulation;
 use std::collections::BTreeMap;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let mut chains = BTreeMap::new();
     for (node, position) in &sim.world.logs.appended {
         let (first, chain) = *chains.entry((position.term, position.index)).or_insert((*node, position.chain));

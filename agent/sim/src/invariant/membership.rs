@@ -1,14 +1,14 @@
 //! After healing, every running agent knows exactly the running agents (SWIM, §4: completeness), there is a leader, and
 //! exactly the running servers vote.
 
-use crate::{Process, Storm};
+use crate::{Process, Simulation};
 use lictor_core::server::replica::Replica;
 use lictor_core::server::role::Role;
 use lictor_gossip::MemberStatus;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let world = &sim.world;
     let wanted: BTreeSet<Uuid> = sim.wanted().map(|(_, node)| node.id).collect();
     for (at, node) in sim.wanted() {

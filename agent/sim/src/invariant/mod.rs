@@ -26,14 +26,14 @@ mod state_machine;
 mod waiters;
 mod watchers;
 
-use super::simulation::Storm;
+use super::simulation::Simulation;
 
 /// A property that must hold.
 #[derive(Clone, Copy)]
 pub struct Invariant {
     pub name: &'static str,
     /// Describes the violation, if there is one.
-    pub check: fn(&Storm) -> Result<(), String>,
+    pub check: fn(&Simulation) -> Result<(), String>,
 }
 
 /// All invariants: first those of safety, then those of convergence after the faults end.
@@ -66,16 +66,16 @@ pub static INVARIANTS: &[Invariant] = &[
 ];
 
 /// A restore takes keys and sessions back in time on purpose.
-fn unless_restored(sim: &Storm, check: fn(&Storm) -> Result<(), String>) -> Result<(), String> {
+fn unless_restored(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
     if sim.world.discovery.has_restored() { Ok(()) } else { check(sim) }
 }
 
 /// Every violated invariant with its description.
-pub fn broken(sim: &Storm) -> Vec<(&'static str, String)> {
+pub fn violated_invariants(sim: &Simulation) -> Vec<(&'static str, String)> {
     INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(sim).err()?))).collect()
 }
 
 /// Whether the cluster has converged after the faults.
-pub(super) fn has_converged(sim: &Storm) -> bool {
+pub(super) fn has_converged(sim: &Simulation) -> bool {
     membership::check(sim).is_ok() && catalog::check(sim).is_ok() && state_machine::ends_equal(sim).is_ok()
 }

@@ -1,11 +1,11 @@
 //! No write is applied twice, and no refused write is applied at all: a write is retried only if it was certainly not
 //! proposed. Every value is written by one operation.
 
-use crate::{Ended, Kind, Storm};
+use crate::{OpKind, OpResult, Simulation};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::BTreeMap;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let mut applied: BTreeMap<(&str, &[u8]), u64> = BTreeMap::new();
     for agreed in &sim.world.logs.commands {
         let Command::Kv(KvCommand::Set { key, value, .. } | KvCommand::Cas { key, value, .. }) = &agreed.command else {
@@ -16,8 +16,8 @@ pub(super) fn check(sim: &Storm) -> Result<(), String> {
         }
     }
     for (at, op) in sim.world.history.iter().enumerate() {
-        let (Kind::Put { key, value } | Kind::Cas { key, value, .. }) = &op.kind else { continue };
-        let Some((_, Ended::Failed(why))) = &op.ended else { continue };
+        let (OpKind::Put { key, value } | OpKind::Cas { key, value, .. }) = &op.kind else { continue };
+        let Some((_, OpResult::Failed(why))) = &op.ended else { continue };
         if let Some(index) = applied.get(&(key.as_str(), value.as_bytes())) {
             return Err(format!("operation {at} was refused ({why}), and yet {value:?} was written at index {index}"));
         }

@@ -1,9 +1,9 @@
 //! Once faults end, every local service is in the catalog within 5 s.
 
 use crate::discovery::Absence;
-use crate::{MS, SECOND, Storm};
+use crate::{MS, SECOND, Simulation};
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let Absence { node, service, since, duration } = &sim.world.discovery.longest_absence;
     if *duration <= 5 * SECOND {
         return Ok(());

@@ -4,13 +4,13 @@
 use crate::discovery::ProbeResult;
 use crate::production::TOKEN_TTL;
 use crate::task::nanos;
-use crate::{MS, Storm};
+use crate::{MS, Simulation};
 use std::collections::BTreeMap;
 
 /// Covers clock drift, and the interval at which conditions are observed.
 const ALLOWANCE: u64 = 200 * MS;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let discovery = &sim.world.discovery;
     let mut timelines = BTreeMap::new();
     for probe in &discovery.probes {

@@ -2,16 +2,16 @@
 //! reasons: a server may follow a deposed leader until that notices its lost quorum, and it learns what is committed
 //! one heartbeat later than the leader.
 
-use crate::{Ended, Kind, MS, Mode, Op, SECOND, Storm};
+use crate::{MS, Op, OpKind, OpResult, ReadMode, SECOND, Simulation};
 use lictor_api::call::Reply;
 
 const ALLOWANCE: u64 = 2 * SECOND;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let history = &sim.world.history;
     for (at, op) in history.iter().enumerate() {
-        let Kind::Get { key, mode: Mode::Stale } = &op.kind else { continue };
-        let Some((_, Ended::Found { value, .. })) = &op.ended else { continue };
+        let OpKind::Get { key, mode: ReadMode::Stale } = &op.kind else { continue };
+        let Some((_, OpResult::Found { value, .. })) = &op.ended else { continue };
         let Some(age) = op.reply.as_ref().and_then(age) else {
             return Err(format!("operation {at} does not say how old its answer is: {:?}", op.reply));
         };
@@ -23,7 +23,7 @@ pub(super) fn check(sim: &Storm) -> Result<(), String> {
         let Some(shown) = shown.and_then(completed_at) else { continue };
         let newer = |other: &&Op| {
             let replaces =
-                writes(other, key).is_some() || matches!(&other.kind, Kind::Delete { key: theirs } if theirs == key);
+                writes(other, key).is_some() || matches!(&other.kind, OpKind::Delete { key: theirs } if theirs == key);
             replaces && other.begun > shown && completed_at(other).is_some_and(|completed_at| completed_at < fresh_from)
         };
         if let Some(newer) = history.iter().find(newer) {
@@ -49,7 +49,7 @@ fn age(reply: &Reply) -> Option<u64> {
 
 fn writes<'a>(op: &'a Op, wanted: &str) -> Option<&'a String> {
     match &op.kind {
-        Kind::Put { key, value } | Kind::Cas { key, value, .. } if key == wanted => Some(value),
+        OpKind::Put { key, value } | OpKind::Cas { key, value, .. } if key == wanted => Some(value),
         _ => None,
     }
 }
@@ -57,7 +57,7 @@ fn writes<'a>(op: &'a Op, wanted: &str) -> Option<&'a String> {
 /// When an operation that certainly took effect was complete.
 fn completed_at(op: &Op) -> Option<u64> {
     match op.ended {
-        Some((at, Ended::Acked(true))) => Some(at),
+        Some((at, OpResult::Acked(true))) => Some(at),
         _ => None,
     }
 }

@@ -1,13 +1,13 @@
 //! A blocking read never misses a change that it waits for, and never waits past its deadline.
 
-use crate::{Ended, Kind, SECOND, Storm};
+use crate::{OpKind, OpResult, SECOND, Simulation};
 use lictor_catalog::{Command, KvCommand};
 use std::collections::BTreeMap;
 
 /// Maximum time after the start of the recovery phase until every due read is answered.
 const BOUND: u64 = 30 * SECOND;
 
-pub(super) fn check(sim: &Storm) -> Result<(), String> {
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     // The last unconditional write of each key has certainly changed it.
     let sets: BTreeMap<&str, (u64, u64)> = sim
         .world
@@ -20,10 +20,10 @@ pub(super) fn check(sim: &Storm) -> Result<(), String> {
         })
         .collect();
     for (at, op) in sim.world.history.iter().enumerate() {
-        let Kind::Wait { key, index, wait_ms } = &op.kind else { continue };
+        let OpKind::Wait { key, index, wait_ms } = &op.kind else { continue };
         let ended = op.ended.as_ref().map(|(end, _)| *end);
         // The client of a process that died got an error or an unknown outcome.
-        if matches!(op.ended, Some((_, Ended::Unknown | Ended::Failed(_)))) {
+        if matches!(op.ended, Some((_, OpResult::Unknown | OpResult::Failed(_)))) {
             continue;
         }
         let due = sim.calm + BOUND;

@@ -7,7 +7,7 @@ use crate::plain;
 use crate::provoke::{self, Ran, Violation};
 use crate::replay;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Bug, World, broken};
+use lictor_sim::{Bug, World, violated_invariants};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 type Situation = fn(u64, Option<Bug>) -> Ran;
@@ -61,7 +61,7 @@ struct Outcome {
 fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
     match catch_unwind(AssertUnwindSafe(|| situation(seed, bug))) {
         Ok(Ran { sim, violated }) => {
-            let general = broken(&sim).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
+            let general = violated_invariants(&sim).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
             let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&sim.world).err()?)));
             let violations = violated.into_iter().chain(general).chain(plain).collect();
             Outcome { trace: sim.world.trace.hash(), violations, plan: sim.plan }

@@ -2,7 +2,7 @@
 
 use crate::replay;
 use lictor_api::call::Method;
-use lictor_sim::{Ended, MS, Mode, SECOND, Setup, World};
+use lictor_sim::{MS, OpResult, ReadMode, SECOND, Setup, World};
 
 /// A cluster that has elected a leader and settled.
 pub(crate) fn settled(setup: Setup) -> World {
@@ -26,7 +26,7 @@ pub(crate) fn first_acked(world: &mut World, node: usize, most: u64) -> Option<u
         world.put(node, "probe", &format!("p{number}"));
         world.run(20 * MS);
         let acked = |op: &lictor_sim::Op| match &op.ended {
-            Some((at, Ended::Acked(true))) => Some(*at),
+            Some((at, OpResult::Acked(true))) => Some(*at),
             _ => None,
         };
         if let Some(at) = world.history[begun..].iter().filter_map(acked).min() {
@@ -38,10 +38,10 @@ pub(crate) fn first_acked(world: &mut World, node: usize, most: u64) -> Option<u
 
 /// The value of a key, read consistently.
 pub(crate) fn value(world: &mut World, node: usize, key: &str) -> Option<String> {
-    let number = world.get(node, key, Mode::Consistent);
+    let number = world.get(node, key, ReadMode::Consistent);
     world.run_until(20 * SECOND, |world| world.history[number].ended.is_some());
     match &world.history[number].ended {
-        Some((_, Ended::Found { value, .. })) => value.clone(),
+        Some((_, OpResult::Found { value, .. })) => value.clone(),
         other => panic!("{key}: {other:?}"),
     }
 }
@@ -70,7 +70,7 @@ fn a_dead_leader_is_replaced_and_no_acknowledged_write_is_lost() {
             world.put(3, key, "kept");
         }
         world.run(2 * SECOND);
-        let acked = world.history[first..].iter().all(|op| matches!(op.ended, Some((_, Ended::Acked(true)))));
+        let acked = world.history[first..].iter().all(|op| matches!(op.ended, Some((_, OpResult::Acked(true)))));
         assert!(acked, "seed {seed}: all writes are answered in a calm cluster");
         let leader = world.leader().expect("a leader");
         world.crash(leader, seed % 2 == 0);

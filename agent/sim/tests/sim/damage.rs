@@ -5,7 +5,7 @@ use crate::conditions::conditions;
 use crate::leave::recover;
 use crate::provoke::Ran;
 use crate::replay;
-use lictor_sim::{Bug, ByteDisk, Ended, MS, SECOND, Setup, Sight, Storm, World};
+use lictor_sim::{Bug, ByteDisk, MS, Observation, OpResult, SECOND, Setup, Simulation, World};
 
 const CLIENT: usize = 3;
 const KEY: &str = "acknowledged";
@@ -22,7 +22,7 @@ struct Scenario {
 
 fn write(world: &mut World, node: usize, key: &str) {
     let op = world.put(node, key, "value");
-    assert!(world.run_until(20 * SECOND, |world| matches!(world.history[op].ended, Some((_, Ended::Acked(true))))));
+    assert!(world.run_until(20 * SECOND, |world| matches!(world.history[op].ended, Some((_, OpResult::Acked(true))))));
 }
 
 fn has_key(world: &World, node: usize) -> bool {
@@ -79,7 +79,10 @@ fn without_the_write(seed: u64, bug: Option<Bug>, is_rolled_back: bool) -> Scena
 
 pub(crate) fn damaged_voter(seed: u64, bug: Option<Bug>) -> Ran {
     let Scenario { world, .. } = without_the_write(seed, bug, false);
-    Ran { sim: Storm::over(seed, world, vec!["the end of one log is damaged".to_owned()], 60 * SECOND), violated: None }
+    Ran {
+        sim: Simulation::over(seed, world, vec!["the end of one log is damaged".to_owned()], 60 * SECOND),
+        violated: None,
+    }
 }
 
 /// Whether a server starts, and then stops because it differs.
@@ -87,7 +90,9 @@ fn is_outvoted(world: &mut World, node: usize) -> bool {
     world.start(node);
     world.run_until(20 * SECOND, |world| world.process(node).is_none());
     let last = world.seen.iter().rfind(|seen| seen.node == node);
-    last.is_some_and(|seen| matches!(&seen.sight, Sight::Ended(why) if why.contains("differs from that of a majority")))
+    last.is_some_and(
+        |seen| matches!(&seen.sight, Observation::Ended(why) if why.contains("differs from that of a majority")),
+    )
 }
 
 pub(crate) fn older_copy(seed: u64, bug: Option<Bug>) -> Ran {
@@ -97,7 +102,7 @@ pub(crate) fn older_copy(seed: u64, bug: Option<Bug>) -> Ran {
     let found = conditions(&mut world, CLIENT);
     let is_reported = has_stopped && found.iter().filter(|one| one.ends_with("/replica-diverged")).count() == 2;
     let violated = (!is_reported).then(|| ("reported", format!("stopped: {has_stopped}, conditions: {found:?}")));
-    Ran { sim: Storm::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
+    Ran { sim: Simulation::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
 }
 
 #[test]

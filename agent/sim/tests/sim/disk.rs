@@ -4,7 +4,7 @@ use crate::cluster::{first_acked, settled, value};
 use crate::replay;
 use lictor_api::call::Method;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Ended, Kind, MS, SECOND, Setup, World, has_segments};
+use lictor_sim::{MS, OpKind, OpResult, SECOND, Setup, World, has_segments};
 use std::collections::BTreeMap;
 
 #[test]
@@ -29,7 +29,7 @@ fn acknowledged_writes_survive_a_crash_of_all_servers() {
             let acked: BTreeMap<String, String> = world.history[first..]
                 .iter()
                 .filter_map(|op| match (&op.kind, &op.ended) {
-                    (Kind::Put { key, value }, Some((_, Ended::Acked(true)))) if key != "probe" => {
+                    (OpKind::Put { key, value }, Some((_, OpResult::Acked(true)))) if key != "probe" => {
                         Some((key.clone(), value.clone()))
                     }
                     _ => None,

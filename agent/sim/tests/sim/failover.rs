@@ -4,7 +4,7 @@ use crate::cluster::{first_acked, settled, value};
 use crate::{plain, replay};
 use lictor_api::call::Method;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Ended, MS, Mode, SECOND, Setup, World};
+use lictor_sim::{MS, OpResult, ReadMode, SECOND, Setup, World};
 
 const CLIENT: usize = 3;
 
@@ -155,7 +155,7 @@ fn blocking_queries_leave_a_leader_that_is_cut_off() {
         world.run(5 * SECOND);
         assert_bodies(&world, &short, "old");
         assert_bodies(&world, &direct, "No cluster leader");
-        assert!(matches!(world.history[pending].ended, Some((_, Ended::Unknown))));
+        assert!(matches!(world.history[pending].ended, Some((_, OpResult::Unknown))));
         assert_eq!(put(&mut world, followers[0], "new"), "true");
         world.run(100 * MS);
         assert_bodies(&world, &queries, "new");
@@ -189,7 +189,7 @@ fn a_lease_ends_before_voters_that_restart_with_a_lower_multiplier_elect() {
         assert!(world.run_until(10 * SECOND, |world| world.leader().is_some_and(|next| next != leader)));
         assert_eq!(put(&mut world, followers[0], "new"), "true");
         world.run(MS);
-        world.get(leader, "key", Mode::Default);
+        world.get(leader, "key", ReadMode::Default);
         world.run(SECOND);
         assert_eq!(plain::reads_are_fresh(&world), Ok(()));
     });

@@ -4,12 +4,12 @@
 use crate::cluster::{first_acked, settled, value};
 use crate::replay;
 use lictor_api::call::{Method, Reply};
-use lictor_sim::{Ended, MS, Op, SECOND, Setup, World};
+use lictor_sim::{MS, Op, OpResult, SECOND, Setup, World};
 
 /// The longest time without an acknowledged write, while a client writes all the time.
 fn longest_gap(world: &World, from: usize, begun: u64) -> u64 {
     let acked = |op: &Op| match &op.ended {
-        Some((at, Ended::Acked(true))) => Some(*at),
+        Some((at, OpResult::Acked(true))) => Some(*at),
         _ => None,
     };
     let mut ends: Vec<u64> = world.history[from..].iter().filter_map(acked).collect();
@@ -49,7 +49,7 @@ fn a_leader_that_leaves_leaves_no_gap() {
         assert!(world.process(leader).is_none(), "seed {seed}: it has left");
         assert_eq!(voters(&world), 2, "seed {seed}: the others vote without it");
         for op in &world.history[from..] {
-            assert!(!matches!(op.ended, Some((_, Ended::Failed(_)))), "seed {seed}: {op:?}");
+            assert!(!matches!(op.ended, Some((_, OpResult::Failed(_)))), "seed {seed}: {op:?}");
         }
         let gap = longest_gap(&world, from, begun) / MS;
         assert!(gap <= 500, "seed {seed}: {gap} ms without a write");
@@ -273,7 +273,9 @@ fn a_majority_that_lived_out_of_sight_goes_on_serving() {
     assert!(rest.iter().all(|at| world.process(*at).is_some()), "the majority had its leader all the time");
     let number = world.history.len();
     world.put(rest[0], "k", "v");
-    assert!(world.run_until(10 * SECOND, |world| matches!(world.history[number].ended, Some((_, Ended::Acked(true))))));
+    assert!(
+        world.run_until(10 * SECOND, |world| matches!(world.history[number].ended, Some((_, OpResult::Acked(true)))))
+    );
 }
 
 fn await_voters(world: &mut World, count: usize, seed: u64) {

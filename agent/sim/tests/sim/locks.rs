@@ -4,13 +4,13 @@
 use crate::cluster::settled;
 use crate::replay;
 use lictor_catalog::{Command, SessionCommand};
-use lictor_sim::{Ended, Kind, MS, Mode, Plan, SECOND, Setup, World};
+use lictor_sim::{MS, OpKind, OpResult, Plan, ReadMode, SECOND, Setup, World};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
 const KEY: &str = "lock-0";
 
-fn end(world: &mut World, number: usize) -> Ended {
+fn end(world: &mut World, number: usize) -> OpResult {
     world.run_until(20 * SECOND, |world| world.history[number].ended.is_some());
     world.history[number].ended.clone().expect("an answer").1
 }
@@ -18,14 +18,14 @@ fn end(world: &mut World, number: usize) -> Ended {
 fn opened(world: &mut World, node: usize, body: &str) -> Uuid {
     let number = world.open(node, body);
     match end(world, number) {
-        Ended::Given(id) => id.parse().expect("an id"),
+        OpResult::Given(id) => id.parse().expect("an id"),
         other => panic!("{other:?}"),
     }
 }
 
 fn locks(world: &mut World, node: usize, session: Uuid) -> bool {
     let number = world.lock(node, KEY, &format!("v{}", world.history.len()), session);
-    end(world, number) == Ended::Acked(true)
+    end(world, number) == OpResult::Acked(true)
 }
 
 /// The time when the session was gone from the leader's view, with a precision of 1 ms.
@@ -59,11 +59,11 @@ fn an_exact_ttl_is_kept_to_a_tenth() {
         world.run(7 * SECOND);
         let asked = world.now;
         let number = world.renew(3, renewed);
-        assert_eq!(end(&mut world, number), Ended::Acked(true));
+        assert_eq!(end(&mut world, number), OpResult::Acked(true));
         let ended = gone(&mut world, renewed, 60 * SECOND).expect("it ends");
         assert!((least..most).contains(&(ended - asked)), "exact: {exact}: renewed, after {} ms", (ended - asked) / MS);
         let number = world.renew(3, renewed);
-        assert_eq!(end(&mut world, number), Ended::Acked(false), "what has ended is not renewed");
+        assert_eq!(end(&mut world, number), OpResult::Acked(false), "what has ended is not renewed");
     }
 }
 
@@ -107,7 +107,7 @@ fn a_lock_passes_to_another_when_its_holder_dies() {
         let rival = opened(&mut world, 4, r#"{"LockDelay":"3s"}"#);
         assert!(locks(&mut world, 3, holder) && !locks(&mut world, 4, rival));
         let number = world.sequencer(4, KEY);
-        let Ended::Given(old) = end(&mut world, number) else { panic!("a sequencer") };
+        let OpResult::Given(old) = end(&mut world, number) else { panic!("a sequencer") };
         let leader = world.leader().expect("a leader");
         world.crash(leader, true);
         assert!(world.run_until(30 * SECOND, |world| world.leader().is_some_and(|new| new != leader)));
@@ -123,13 +123,13 @@ fn a_lock_passes_to_another_when_its_holder_dies() {
         }
         assert!(world.now - freed >= 29 * SECOND / 10, "lock-delay is kept: {} ms", (world.now - freed) / MS);
         let number = world.put_fenced(4, "guarded", "by-the-dead", &old);
-        assert_eq!(end(&mut world, number), Ended::Acked(false), "{:?}", world.history[number].reply);
+        assert_eq!(end(&mut world, number), OpResult::Acked(false), "{:?}", world.history[number].reply);
         let number = world.sequencer(4, KEY);
-        let Ended::Given(new) = end(&mut world, number) else { panic!("a sequencer") };
+        let OpResult::Given(new) = end(&mut world, number) else { panic!("a sequencer") };
         let number = world.put_fenced(4, "guarded", "by-the-living", &new);
-        assert_eq!(end(&mut world, number), Ended::Acked(true));
-        let number = world.get(4, "guarded", Mode::Consistent);
-        let Ended::Found { value, .. } = end(&mut world, number) else { panic!("a value") };
+        assert_eq!(end(&mut world, number), OpResult::Acked(true));
+        let number = world.get(4, "guarded", ReadMode::Consistent);
+        let OpResult::Found { value, .. } = end(&mut world, number) else { panic!("a value") };
         assert_eq!(value.as_deref(), Some("by-the-living"));
     });
 }
@@ -142,15 +142,15 @@ fn storms_try_locks() {
         let world = Plan::of(replay::algorithm(), seed).run().world;
         for op in &world.history {
             let acked = match &op.ended {
-                Some((_, Ended::Acked(acked))) => *acked,
-                Some((_, Ended::Given(_))) => true,
+                Some((_, OpResult::Acked(acked))) => *acked,
+                Some((_, OpResult::Given(_))) => true,
                 _ => continue,
             };
             seen.insert(match &op.kind {
-                Kind::Lock { .. } => ("lock", acked),
-                Kind::Unlock { .. } => ("unlock", acked),
-                Kind::Renew { .. } => ("renew", acked),
-                Kind::Fenced { .. } => ("fenced", acked),
+                OpKind::Lock { .. } => ("lock", acked),
+                OpKind::Unlock { .. } => ("unlock", acked),
+                OpKind::Renew { .. } => ("renew", acked),
+                OpKind::Fenced { .. } => ("fenced", acked),
                 _ => continue,
             });
         }

@@ -4,7 +4,7 @@
 use crate::cluster::{first_acked, settled, value};
 use crate::replay;
 use lictor_consensus::Algorithm::{self, Paxos, Raft};
-use lictor_sim::{INVARIANTS, Invariant, MS, SECOND, Setup, Storm, World};
+use lictor_sim::{INVARIANTS, Invariant, MS, SECOND, Setup, Simulation, World};
 
 /// How long writes are tried.
 const TRIED: u64 = 20 * SECOND;
@@ -41,7 +41,7 @@ fn pause(algorithm: Algorithm, seed: u64, cut: Cut) -> Option<u64> {
         assert_eq!(world.logs.elections.len(), elections, "{algorithm}, seed {seed}: the new leader stays");
     }
     world.supervised = true;
-    let sim = Storm::over(seed, world, Vec::new(), 40 * SECOND);
+    let sim = Simulation::over(seed, world, Vec::new(), 40 * SECOND);
     // Most writes fall into the pause, and all of them on one key.
     for Invariant { name, check } in INVARIANTS.iter().filter(|one| !["progress", "linearizable"].contains(&one.name)) {
         assert_eq!(check(&sim), Ok(()), "{name} with {algorithm}, seed {seed}");

@@ -1,7 +1,7 @@
 //! Necessary conditions of linearizability, checked operation by operation. They are for histories with so many
 //! operations on one key that the checker of linearizability would give up.
 
-use lictor_sim::{Ended, Kind, Mode, Op, World};
+use lictor_sim::{Op, OpKind, OpResult, ReadMode, World};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The final value of each key, according to the leader.
@@ -17,7 +17,7 @@ fn end(world: &World) -> Option<BTreeMap<String, String>> {
 
 fn write(op: &Op) -> Option<(&str, &str)> {
     match &op.kind {
-        Kind::Put { key, value } | Kind::Cas { key, value, .. } => Some((key, value)),
+        OpKind::Put { key, value } | OpKind::Cas { key, value, .. } => Some((key, value)),
         _ => None,
     }
 }
@@ -27,12 +27,12 @@ pub(crate) fn acknowledged_survive(world: &World) -> Result<(), String> {
     let Some(end) = end(world) else { return Err("there is no leader after the calm".to_owned()) };
     for (at, op) in world.history.iter().enumerate() {
         let Some((key, value)) = write(op) else { continue };
-        let Some((ended, Ended::Acked(true))) = &op.ended else { continue };
+        let Some((ended, OpResult::Acked(true))) = &op.ended else { continue };
         let Some(held) = end.get(key) else { return Err(format!("operation {at} wrote {key}, which is gone")) };
         // The write of the current value must not have ended before this write began.
         let holder = world.history.iter().find(|other| write(other) == Some((key, held)));
         let Some(holder) = holder else { return Err(format!("{key} holds {held:?}, which was never written")) };
-        let over = holder.ended.as_ref().filter(|(_, end)| *end == Ended::Acked(true)).map(|(at, _)| *at);
+        let over = holder.ended.as_ref().filter(|(_, end)| *end == OpResult::Acked(true)).map(|(at, _)| *at);
         if held != value && over.is_some_and(|over| over < op.begun) {
             return Err(format!("{key} holds {held:?}, but {value:?} was acknowledged later, at {ended}"));
         }
@@ -46,12 +46,14 @@ pub(crate) fn refused_is_never_seen(world: &World) -> Result<(), String> {
         .history
         .iter()
         .enumerate()
-        .filter(|(_, op)| matches!(op.ended, Some((_, Ended::Failed(_) | Ended::Acked(false)))))
+        .filter(|(_, op)| matches!(op.ended, Some((_, OpResult::Failed(_) | OpResult::Acked(false)))))
         .filter_map(|(at, op)| Some((write(op)?, at)))
         .collect();
     for op in &world.history {
-        let Kind::Get { key, mode: Mode::Default | Mode::Consistent | Mode::Stale } = &op.kind else { continue };
-        let Some((_, Ended::Found { value: Some(value), .. })) = &op.ended else { continue };
+        let OpKind::Get { key, mode: ReadMode::Default | ReadMode::Consistent | ReadMode::Stale } = &op.kind else {
+            continue;
+        };
+        let Some((_, OpResult::Found { value: Some(value), .. })) = &op.ended else { continue };
         if let Some(at) = refused.get(&(key.as_str(), value.as_str())) {
             return Err(format!("{key} held {value:?}, though operation {at} was refused: {:?}", world.history[*at]));
         }
@@ -63,11 +65,11 @@ pub(crate) fn refused_is_never_seen(world: &World) -> Result<(), String> {
 pub(crate) fn reads_are_fresh(world: &World) -> Result<(), String> {
     let history = &world.history;
     for (at, op) in history.iter().enumerate() {
-        let Kind::Get { key, mode: Mode::Default | Mode::Consistent } = &op.kind else { continue };
-        let Some((_, Ended::Found { value, .. })) = &op.ended else { continue };
+        let OpKind::Get { key, mode: ReadMode::Default | ReadMode::Consistent } = &op.kind else { continue };
+        let Some((_, OpResult::Found { value, .. })) = &op.ended else { continue };
         let writes = |value: &str| {
             history.iter().find(|other| match &other.kind {
-                Kind::Put { key: theirs, value: written } | Kind::Cas { key: theirs, value: written, .. } => {
+                OpKind::Put { key: theirs, value: written } | OpKind::Cas { key: theirs, value: written, .. } => {
                     theirs == key && written == value
                 }
                 _ => false,
@@ -82,15 +84,15 @@ pub(crate) fn reads_are_fresh(world: &World) -> Result<(), String> {
                     return Err(format!("operation {at} found a value from the future"));
                 }
                 Some(write) => match &write.ended {
-                    Some((over, Ended::Acked(true))) => Some(*over),
+                    Some((over, OpResult::Acked(true))) => Some(*over),
                     _ => None,
                 },
             },
         };
         let Some(shown) = shown else { continue };
         for (newer, write) in history.iter().enumerate() {
-            let (Kind::Put { key: theirs, .. } | Kind::Cas { key: theirs, .. }) = &write.kind else { continue };
-            let Some((over, Ended::Acked(true))) = &write.ended else { continue };
+            let (OpKind::Put { key: theirs, .. } | OpKind::Cas { key: theirs, .. }) = &write.kind else { continue };
+            let Some((over, OpResult::Acked(true))) = &write.ended else { continue };
             if theirs == key && write.begun > shown && *over < op.begun {
                 return Err(format!(
                     "operation {at} at node {} ({op:?}) missed operation {newer} ({:?}), over at {over}",

@@ -8,7 +8,7 @@ use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 use lictor_consensus::Status;
 use lictor_gossip::MemberStatus;
-use lictor_sim::{Bug, Ended, MS, Mode, SECOND, Setup, Storm, World};
+use lictor_sim::{Bug, MS, OpResult, ReadMode, SECOND, Setup, Simulation, World};
 
 /// Duration of the recovery phase after a situation.
 const CALM: u64 = 40 * SECOND;
@@ -18,7 +18,7 @@ pub(crate) type Violation = (&'static str, String);
 
 /// A finished situation.
 pub(crate) struct Ran {
-    pub(crate) sim: Storm,
+    pub(crate) sim: Simulation,
     pub(crate) violated: Option<Violation>,
 }
 
@@ -53,7 +53,7 @@ impl Scene {
     }
 
     /// For the time `span`, clients read at one node and write at others, every 2 ms.
-    fn work(&mut self, span: u64, reader: usize, writers: &[usize], mode: Mode) {
+    fn work(&mut self, span: u64, reader: usize, writers: &[usize], mode: ReadMode) {
         let end = self.world.now + span;
         while self.world.now < end {
             self.world.get(reader, "key-0", mode);
@@ -66,7 +66,7 @@ impl Scene {
     }
 
     fn over(self) -> Ran {
-        Ran { sim: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
+        Ran { sim: Simulation::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn restless_elections(seed: u64, bug: Option<Bug>) -> Ran {
             }
         }
         for node in 0..servers {
-            let mode = if scene.rng.below(3) == 0 { Mode::Consistent } else { Mode::Default };
+            let mode = if scene.rng.below(3) == 0 { ReadMode::Consistent } else { ReadMode::Default };
             scene.world.get(node, "key-0", mode);
         }
         scene.write(from);
@@ -167,7 +167,7 @@ pub(crate) fn paused_leader(seed: u64, bug: Option<Bug>) -> Ran {
             scene.write(others[0]);
             scene.world.run(span / 40);
         }
-        scene.work(100 * MS, leader, &others, Mode::Consistent);
+        scene.work(100 * MS, leader, &others, ReadMode::Consistent);
         scene.world.run(3 * SECOND);
     }
     scene.over()
@@ -191,7 +191,7 @@ pub(crate) fn restart_inside_a_lease(seed: u64, bug: Option<Bug>) -> Ran {
         scene.world.net.partition(&[&[leader], &others]);
         scene.world.crash(third, true);
         scene.world.start(third);
-        scene.work(450 * MS, leader, &others, Mode::Default);
+        scene.work(450 * MS, leader, &others, ReadMode::Default);
         scene.world.net.cut.clear();
         scene.world.run(3 * SECOND);
     }
@@ -211,7 +211,7 @@ pub(crate) fn cut_off_while_handing_over(seed: u64, bug: Option<Bug>) -> Ran {
         scene.world.run(wait);
         scene.note(format!("leader {leader} is cut off"));
         scene.world.net.partition(&[&[leader], &others]);
-        scene.work(450 * MS, leader, &others, Mode::Default);
+        scene.work(450 * MS, leader, &others, ReadMode::Default);
     }
     scene.over()
 }
@@ -249,7 +249,7 @@ pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
         world.start_later(late, 100 * MS);
         world.run(40 * SECOND);
     }
-    Ran { sim: Storm::over(seed, world, plan, CALM), violated: None }
+    Ran { sim: Simulation::over(seed, world, plan, CALM), violated: None }
 }
 
 /// The directory of one follower is emptied while the other one lags behind. Then the leader is cut off.
@@ -414,7 +414,7 @@ pub(crate) fn lost_answers(seed: u64, bug: Option<Bug>) -> Ran {
         scene.world.run(12 * SECOND);
         scene.world.net.cut.clear();
         scene.world.run(3 * SECOND);
-        scene.world.get(follower, &key, Mode::Consistent);
+        scene.world.get(follower, &key, ReadMode::Consistent);
         scene.world.run(SECOND);
     }
     scene.over()
@@ -428,7 +428,7 @@ pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> Ran {
     let asked = [(), ()].map(|()| scene.world.open(3, body));
     scene.world.run(SECOND);
     let sessions = asked.map(|number| match &scene.world.history[number].ended {
-        Some((_, Ended::Given(id))) => id.parse().ok(),
+        Some((_, OpResult::Given(id))) => id.parse().ok(),
         _ => None,
     });
     let [Some(holder), Some(other)] = sessions else { return scene.over() };

@@ -1,7 +1,7 @@
 //! Seeds, their simulation runs, and the report of a failure.
 
 use lictor_consensus::Algorithm;
-use lictor_sim::{Plan, Storm, broken};
+use lictor_sim::{Plan, Simulation, violated_invariants};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
@@ -59,12 +59,12 @@ struct Ended {
 }
 
 fn run(seed: u64) -> Ended {
-    let ended = |sim: Storm| Ended {
+    let ended = |sim: Simulation| Ended {
         seed,
         trace: (sim.world.trace.hash(), sim.world.trace.events),
         plan: sim.plan.join("\n  "),
         faults: sim.faults.keys().copied().collect(),
-        broken: broken(&sim),
+        broken: violated_invariants(&sim),
     };
     let panicked =
         |_| Ended { seed, trace: (0, 0), plan: "it panicked".to_owned(), faults: Vec::new(), broken: Vec::new() };

@@ -9,7 +9,7 @@ use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{AgentArgs, HttpAddr, Resolved};
 use lictor_core::conditions::of_join;
-use lictor_gossip::{Inquiry, JoinError};
+use lictor_gossip::{CompatibilityProbe, JoinError};
 use lictor_runtime::background::{conditions, enrol};
 use lictor_runtime::net::sockets::Sockets;
 use lictor_runtime::net::{gossip, join};
@@ -205,14 +205,14 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
     results.into_iter().filter_map(|(member, result)| result.ok().map(|()| member)).collect()
 }
 
-fn inquiry(config: &Resolved) -> Result<Inquiry, String> {
+fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, String> {
     let seed = datadir::random().map_err(|error| cause(&error))?;
     let keys = if config.gossip_plaintext().outgoing {
         Vec::new()
     } else {
         keyring::peek(config).map_err(|error| error.to_string())?
     };
-    Inquiry::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
+    CompatibilityProbe::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
 }
 
 /// Connects to the server port of these members, and of the servers that an agent with `auto_config` enrols with.

@@ -140,7 +140,7 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
 /// Data from files and pipes: see [`crate::malformed`].
 #[cfg(feature = "malformed")]
 pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
-    use lictor_base::malformed::survives;
+    use lictor_base::malformed::assert_round_trip;
     let accepted = entries(bytes, "").map_err(|failure| failure.to_string())?;
     let mut left = &accepted[..];
     for batch in batches(&accepted) {
@@ -148,7 +148,7 @@ pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
         left = &left[batch.len()..];
     }
     assert!(left.is_empty(), "every key is in a batch");
-    survives(
+    assert_round_trip(
         &accepted,
         |entries| super::export::to_json(entries).stdout,
         |bytes| entries(bytes, "").map_err(|failure| failure.to_string()),

@@ -9,7 +9,7 @@ use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
-use lictor_api::ca::agents::{self, NewCertificate, Pair};
+use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,12 +181,12 @@ impl Folder {
     }
 
     /// The first half of [`Self::certify`], which writes nothing.
-    pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<Pair, CommandError> {
+    pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<PemPair, CommandError> {
         let Cluster { datacenter, domain, authority, .. } = &self.cluster;
         let [_, ca_key] = self.ca_files();
         let dir = self.server_dir(number);
-        let ca = Pair { certificate: authority.clone(), key: files::read(&ca_key)? };
-        let mut request = NewCertificate {
+        let ca = PemPair { certificate: authority.clone(), key: files::read(&ca_key)? };
+        let mut request = CertificateOptions {
             names: vec![format!("server.{datacenter}.{domain}"), "localhost".to_owned()],
             addresses: Vec::new(),
             days,
@@ -205,7 +205,7 @@ impl Folder {
         agents::certify(&request, &ca, now()).map_err(refused)
     }
 
-    pub(super) fn install(&self, number: usize, Pair { certificate, key }: &Pair) -> Result<(), CommandError> {
+    pub(super) fn install(&self, number: usize, PemPair { certificate, key }: &PemPair) -> Result<(), CommandError> {
         let dir = self.server_dir(number);
         files::make_dir(&dir)?;
         // The operator may have installed these by hand.

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_api::acl::jwt;
-use lictor_api::ca::agents::{self, NewAuthority};
+use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -57,8 +57,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         return Err(CommandError::Refused(format!("{} already exists.", path.display())));
     }
 
-    let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
-    let ca = agents::found(&new, now()).map_err(refused)?;
+    let new = CaOptions { name: format!("{domain} agents"), days: CA_DAYS, ..CaOptions::default() };
+    let ca = agents::generate_ca(&new, now()).map_err(refused)?;
     let signer = jwt::Signer::new().ok_or_else(no_randomness)?;
     let management = random_uuid()?;
     let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate, secret });

@@ -6,11 +6,11 @@ mod table;
 use crate::cluster::{Agent, until};
 use crate::production::Secure;
 use client::{Port, certificate_of, contains, hello};
-use lictor_agent::ca::agents::{self, NewCertificate, Pair};
 use lictor_agent::http::route::ServedBy;
 use lictor_agent::http::routes::ROUTES;
 use lictor_agent::rpc::{AskedPart, encode};
 use lictor_agent::runtime::rpc::frame;
+use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
 use lictor_catalog::{
     Check, Command, Deregister, Node, Outcome, Refusal, Register, Scope, Service, Txn, TxnLook, TxnOp,
 };
@@ -128,15 +128,15 @@ async fn a_node_is_read_by_its_own_certificate_or_by_a_token() {
 async fn a_connection_ends_with_its_certificate() {
     let secure = Secure::new(1).await;
     let read = |name: &str| std::fs::read_to_string(secure.folder.join("operator").join(name)).unwrap();
-    let ca = Pair { certificate: read("consul-agent-ca.pem"), key: read("consul-agent-ca-key.pem") };
-    let new = NewCertificate {
+    let ca = PemPair { certificate: read("consul-agent-ca.pem"), key: read("consul-agent-ca-key.pem") };
+    let new = CertificateOptions {
         names: vec!["client.dc1.consul".to_owned()],
         addresses: Vec::new(),
         days: 1,
         for_agents: true,
     };
     let almost_a_day_ago = lictor_agent::runtime::clock::unix_ms() / 1000 - 24 * 3600 + 8;
-    let Pair { certificate, key } = agents::certify(&new, &ca, almost_a_day_ago).unwrap();
+    let PemPair { certificate, key } = agents::certify(&new, &ca, almost_a_day_ago).unwrap();
     let port = Port::open(&secure, Some((certificate + &key).as_bytes()), "web1").await;
     closed(port.stream("/follow", frame(&encode(&""))).await).await;
 }

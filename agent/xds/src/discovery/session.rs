@@ -4,7 +4,7 @@ use super::resources::{self, Endpoints};
 use crate::proto::TYPE_PREFIX;
 use crate::proto::core::Any;
 use crate::proto::discovery::{DiscoveryRequest, DiscoveryResponse};
-use crate::request::{BadRequest, Decoder, frame};
+use crate::request::{Decoder, RequestError, frame};
 use crate::resources::Kind;
 use bytes::Bytes;
 use lictor_catalog::model::Secret;
@@ -52,7 +52,7 @@ pub struct Session {
 
 impl Session {
     /// Takes the next bytes of the stream. Returns whether [`Self::names`] has changed, all of which then need an update.
-    pub fn receive(&mut self, bytes: &[u8]) -> Result<bool, BadRequest> {
+    pub fn receive(&mut self, bytes: &[u8]) -> Result<bool, RequestError> {
         self.decoder.push(bytes);
         let mut has_changed = false;
         while let Some(request) = self.decoder.message()? {
@@ -61,20 +61,20 @@ impl Session {
         Ok(has_changed)
     }
 
-    fn request(&mut self, request: DiscoveryRequest) -> Result<bool, BadRequest> {
+    fn request(&mut self, request: DiscoveryRequest) -> Result<bool, RequestError> {
         let DiscoveryRequest { version_info, node, resource_names: names, type_url, response_nonce, error_detail } =
             request;
         if type_url.is_empty() {
-            return Err(BadRequest::NoType);
+            return Err(RequestError::NoType);
         } else if names.len() > NAMES_MAX {
-            return Err(BadRequest::TooManyNames(NAMES_MAX));
+            return Err(RequestError::TooManyNames(NAMES_MAX));
         } else if names.iter().any(|name| name.len() > NAME_MAX) {
-            return Err(BadRequest::LongName(NAME_MAX));
+            return Err(RequestError::LongName(NAME_MAX));
         }
         if self.token.is_none() {
             self.is_java = node.as_ref().is_some_and(|node| node.user_agent_name == "gRPC Java");
             let value = node.and_then(|node| node.metadata?.fields.remove("token"));
-            let token = value.map(|value| value.string_value.ok_or(BadRequest::TokenType)).transpose()?;
+            let token = value.map(|value| value.string_value.ok_or(RequestError::TokenType)).transpose()?;
             self.token = Some(token.unwrap_or_default().into());
         }
         let kind = Kind::of(&type_url);

@@ -4,7 +4,7 @@ use super::{Endpoints, Session};
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::{ClientNode, DiscoveryRequest, DiscoveryResponse, Metadata, Status as Detail, Text};
 use crate::resources::Kind;
-use crate::{BadRequest, frame};
+use crate::{RequestError, frame};
 use lictor_base::rng::Rng;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::model::{Check, CheckId, Locality, Node, Service, ServicePort, Status, Weights};
@@ -196,15 +196,15 @@ fn endpoints_are_sent_once_they_are_known_and_again_only_if_they_change() {
 #[test]
 fn bad_requests_are_refused() {
     let error = |request| Session::default().receive(&frame(&request)).unwrap_err();
-    assert_eq!(error(request(Kind::Endpoints, &["a"; NAMES_MAX + 1])), BadRequest::TooManyNames(NAMES_MAX));
-    assert_eq!(error(request(Kind::Listener, &[&"a".repeat(NAME_MAX + 1)])), BadRequest::LongName(NAME_MAX));
+    assert_eq!(error(request(Kind::Endpoints, &["a"; NAMES_MAX + 1])), RequestError::TooManyNames(NAMES_MAX));
+    assert_eq!(error(request(Kind::Listener, &[&"a".repeat(NAME_MAX + 1)])), RequestError::LongName(NAME_MAX));
     let metadata = Some(Metadata { fields: [("token".to_owned(), Text::default())].into() });
     assert_eq!(
         error(DiscoveryRequest {
             node: Some(ClientNode { metadata, ..Default::default() }),
             ..request(Kind::Listener, &[])
         }),
-        BadRequest::TokenType
+        RequestError::TokenType
     );
 }
 

@@ -13,7 +13,7 @@ mod tests;
 use crate::generator::non_default;
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::DeltaDiscoveryResponse;
-use crate::request::{BadRequest, Request, frame};
+use crate::request::{Request, RequestError, frame};
 use crate::resources::{Kind, Resources};
 use bytes::Bytes;
 use subscription::{Scope, Subscription};
@@ -39,7 +39,7 @@ pub struct Session {
 
 impl Session {
     /// Applies a request of the proxy, and returns a rejection if it is new. Requests for other types are ignored.
-    pub fn receive(&mut self, Request(request): Request) -> Result<Option<Rejection>, BadRequest> {
+    pub fn receive(&mut self, Request(request): Request) -> Result<Option<Rejection>, RequestError> {
         let Some(kind) = Kind::of(&request.type_url) else { return Ok(None) };
         let subscription = &mut self.subscriptions[kind as usize];
         let current = self.resources.as_ref().map(|resources| resources.all(kind));

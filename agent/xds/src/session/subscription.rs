@@ -5,7 +5,7 @@
 
 use super::Rejection;
 use crate::proto::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
-use crate::request::BadRequest;
+use crate::request::RequestError;
 use crate::resources::{EncodedResource, Kind, Variant, enforces_intentions};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +112,7 @@ impl Subscription {
         }
     }
 
-    pub(super) fn subscribe(&mut self, kind: Kind, request: DeltaDiscoveryRequest) -> Result<(), BadRequest> {
+    pub(super) fn subscribe(&mut self, kind: Kind, request: DeltaDiscoveryRequest) -> Result<(), RequestError> {
         // Children are always sent again: a parent from the last stream may still wait for them.
         let is_first = !std::mem::replace(&mut self.is_started, true);
         let is_first_of_parents = is_first && kind.child().is_some();
@@ -131,7 +131,7 @@ impl Subscription {
             }
         }
         if self.names.len().max(request.initial_resource_versions.len()) > NAMES_MAX {
-            return Err(BadRequest::TooManyNames(NAMES_MAX));
+            return Err(RequestError::TooManyNames(NAMES_MAX));
         }
         if is_first {
             self.inherited

@@ -137,7 +137,7 @@ fn a_proxy_that_reconnects_gets_no_unchanged_cluster() {
 fn subscriptions_are_bounded() {
     let names: Vec<String> = (0..=NAMES_MAX).map(|number| number.to_string()).collect();
     let request = DeltaDiscoveryRequest { resource_names_subscribe: names, ..request(Endpoints, &[]) };
-    assert_eq!(Session::default().receive(Request(request)), Err(BadRequest::TooManyNames(NAMES_MAX)));
+    assert_eq!(Session::default().receive(Request(request)), Err(RequestError::TooManyNames(NAMES_MAX)));
 }
 
 #[test]

@@ -47,13 +47,13 @@ impl Transport for Arc<Mutex<Network>> {
 struct Fixture {
     network: Arc<Mutex<Network>>,
     issuers: Issuers,
-    trust: Trust,
+    trust: JwtValidator,
 }
 
 impl Fixture {
     fn new() -> Self {
         let network = Arc::<Mutex<Network>>::default();
-        let trust = Trust::parse(&json!({"JWKSURL": "http://issuer.invalid"})).expect("valid");
+        let trust = JwtValidator::parse(&json!({"JWKSURL": "http://issuer.invalid"})).expect("valid");
         Self { issuers: Issuers::new(Arc::clone(&network)), network, trust }
     }
 
@@ -145,8 +145,8 @@ fn token_reviews_are_limited_per_second() {
 #[test]
 fn a_login_is_as_lenient_as_in_consul() {
     let [signer, _] = signers();
-    let trust =
-        Trust::parse(&json!({"JWTValidationPubKeys": signer.public_pem(), "BoundAudiences": "a"})).expect("valid");
+    let trust = JwtValidator::parse(&json!({"JWTValidationPubKeys": signer.public_pem(), "BoundAudiences": "a"}))
+        .expect("valid");
     let validator = Validator::Jwt(trust.into());
     let issuers = Fixture::new().issuers;
     for (audience, is_valid) in [("a", true), ("b", false)] {

@@ -10,7 +10,7 @@ use std::time::Duration;
 const NOW: u64 = 1_800_000_000;
 
 fn first_root() -> Authority {
-    authority::found(Uuid::from_u128(7), Signing::default(), NOW).expect("a root")
+    authority::generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root")
 }
 
 fn updated(active: &Authority, config: &Value, forced: bool) -> Result<CaUpdate, RootError> {
@@ -61,7 +61,7 @@ fn a_root_is_imported_once_and_its_key_is_not_in_the_settings() {
 fn unusable_roots_are_refused() {
     let old = first_root();
     let other = first_root();
-    let expired = authority::found(Uuid::nil(), Signing::default(), 1_000_000).expect("a root");
+    let expired = authority::generate_root(Uuid::nil(), Signing::default(), 1_000_000).expect("a root");
     let pair = |root: &Authority, key: &Authority| json!({"RootCert": pem::certificate(&root.certificate), "PrivateKey": pem::wrapped("PRIVATE KEY", &key.key)});
     for (config, text) in [
         (pair(&other, &old), "does not belong"),
@@ -86,7 +86,7 @@ fn a_root_of_several_datacenters_must_allow_their_longer_chains() {
     };
     let rotate = |active: &Authority, length, forced| {
         let update = updated(active, &constrained(length), forced)?;
-        suits_secondaries(active, &update).map(|()| update.successor.expect("new").root)
+        check_path_lengths(active, &update).map(|()| update.successor.expect("new").root)
     };
     assert!(matches!(rotate(&first_root(), 0, true), Err(RootError::NoIntermediates)));
     let short = rotate(&first_root(), 1, false).expect("long enough for itself");

@@ -1,7 +1,7 @@
 //! Recently compiled filters, shared by the watches of a stream and by repeated blocking queries.
 
 use super::shape::Fields;
-use super::{BadFilter, Filter};
+use super::{Filter, FilterError};
 use lictor_base::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -20,7 +20,7 @@ static CACHE: Mutex<Cache> = Mutex::new(EMPTY);
 
 impl Filter {
     /// As [`Filter::compile`], but reuses a recent result.
-    pub(crate) fn cached(source: &str, fields: Fields) -> Result<Self, BadFilter> {
+    pub(crate) fn cached(source: &str, fields: Fields) -> Result<Self, FilterError> {
         let lock = || lock(&CACHE);
         let fits = |filter: &&Self| std::ptr::eq(filter.fields, fields);
         if let Some(filter) = lock().filters.get(source).and_then(|filters| filters.iter().find(fits)) {

@@ -27,9 +27,9 @@ const TREE_BYTES: usize = 16;
 /// Why an expression was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Failed to create boolean expression evaluator: {0}")]
-pub struct BadFilter(CompileError);
+pub struct FilterError(CompileError);
 
-impl BadFilter {
+impl FilterError {
     /// The cause, without the common prefix.
     pub fn cause(&self) -> String {
         self.0.to_string()
@@ -43,7 +43,7 @@ enum CompileError {
     #[error("{0}")]
     Syntax(#[from] parse::SyntaxError),
     #[error("Selector \"{selector}\" is not valid: {cause}")]
-    Selector { selector: String, cause: shape::Unknown },
+    Selector { selector: String, cause: shape::SelectorError },
     #[error("Invalid match operator \"{operator}\" for selector \"{selector}\", which is {shape}")]
     Operator { operator: &'static str, selector: String, shape: &'static str },
     #[error("{value:?} is not {shape}, which selector \"{selector}\" is compared as")]
@@ -118,14 +118,14 @@ impl Filter {
     /// Compiles `source` for rows with these fields.
     ///
     /// # Errors
-    /// [`BadFilter`], with the place in the expression where there is one.
-    pub fn compile(source: &str, fields: Fields) -> Result<Self, BadFilter> {
+    /// [`FilterError`], with the place in the expression where there is one.
+    pub fn compile(source: &str, fields: Fields) -> Result<Self, FilterError> {
         if source.len() > LENGTH_MAX {
-            return Err(BadFilter(CompileError::TooLong(source.len())));
+            return Err(FilterError(CompileError::TooLong(source.len())));
         }
-        let parsed = parse::parse(source).map_err(|error| BadFilter(error.into()))?;
+        let parsed = parse::parse(source).map_err(|error| FilterError(error.into()))?;
         let mut budget = PATTERNS_MAX;
-        let root = Arc::new(compile_node(parsed, fields, &mut budget).map_err(BadFilter)?);
+        let root = Arc::new(compile_node(parsed, fields, &mut budget).map_err(FilterError)?);
         let size = SIZE_MIN + TREE_BYTES * source.len() + (PATTERNS_MAX - budget);
         Ok(Self { source: source.into(), fields, root, size })
     }

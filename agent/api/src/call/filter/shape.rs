@@ -24,7 +24,7 @@ pub type Fields = &'static [(&'static str, Shape)];
 
 /// Why a selector is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unknown {
+pub enum SelectorError {
     #[error("there is no field {name:?}; there are {known}")]
     Field { name: String, known: String },
     #[error("{of:?} is {shape} and has no fields")]
@@ -47,7 +47,7 @@ impl Shape {
 }
 
 /// Follows a selector through the fields.
-pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'static Shape), Unknown> {
+pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'static Shape), SelectorError> {
     let mut steps: Vec<Step> = Vec::with_capacity(path.len());
     let mut shape: &'static Shape = &Record(&[]);
     let mut inside = Some(fields);
@@ -60,7 +60,7 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
             (None, Map(value)) => (*value, true),
             (None, leaf) => {
                 let of = steps.pop().map(|step| step.name).unwrap_or_default();
-                return Err(Unknown::NoFields { of, shape: leaf.as_str() });
+                return Err(SelectorError::NoFields { of, shape: leaf.as_str() });
             }
         };
         inside = match next {
@@ -73,10 +73,10 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
     Ok((steps, shape))
 }
 
-fn unknown(fields: Fields, name: String) -> Unknown {
+fn unknown(fields: Fields, name: String) -> SelectorError {
     // `Retained` is not listed, so that the error text is the same as in earlier releases.
     let known: Vec<&str> = fields.iter().map(|(known, _)| *known).filter(|known| *known != "Retained").collect();
-    Unknown::Field { name, known: known.join(", ") }
+    SelectorError::Field { name, known: known.join(", ") }
 }
 
 use Shape::{Bool, Map, Number, Record, Rows, Text, Texts};

@@ -1,7 +1,7 @@
 //! `/v1/agent/token/<name>`: replaces one of the agent's own tokens.
 
 use super::require_enabled;
-use crate::call::{Act, Call, Plan, Reply};
+use crate::call::{AgentAction, Call, Plan, Reply};
 use crate::http::openapi::acl::AgentTokenGiven;
 use crate::http::{Context, decode_error, parse_body};
 use lictor_base::json::Object;
@@ -25,5 +25,5 @@ pub fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     let current = AgentToken::ALL.into_iter().map(|(which, name)| (name, which));
     let found = current.chain(LEGACY_NAMES).find(|(known, _)| *known == name);
     let (_, which) = found.ok_or_else(|| Reply::text(404, format!("Token {name:?} is unknown")))?;
-    Ok(Plan::Act(Act::SetToken { which, secret }))
+    Ok(Plan::Act(AgentAction::SetToken { which, secret }))
 }

@@ -2,7 +2,7 @@
 
 use super::methods::{fields, interpolate_identity};
 use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
-use crate::acl::{Identity, Validator, Who};
+use crate::acl::{Identity, Principal, Validator};
 use crate::call::filter::Filter;
 use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::openapi::acl::LoginRequest;
@@ -107,7 +107,7 @@ fn selector_matches(rule: &BindingRule, identity: &Identity) -> bool {
 /// Deletes the caller's token.
 pub fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let Who::Token(accessor) = context.speaker.who else {
+    let Principal::Token(accessor) = context.speaker.who else {
         return Err(Reply::text(401, "Supplied token does not exist"));
     };
     if !is_ready_leader(context)? {

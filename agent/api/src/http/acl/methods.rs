@@ -5,7 +5,7 @@ use super::{
     field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
     require_present, templates,
 };
-use crate::acl::{BadMethod, Identity, Validator};
+use crate::acl::{AuthMethodError, Identity, Validator};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::{Fields, KUBERNETES_LOGIN, LOGIN};
 use crate::call::{Call, Plan, Reply, Shown, Verification, WriteAnswer};
@@ -63,7 +63,7 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     let config = object.get("Config").unwrap_or(&Value::Null);
     let validator = Validator::new(&kind, config);
     // Consul reports a wrong type before the other fields, and a wrong configuration after them.
-    if let Err(bad @ BadMethod::Type) = &validator {
+    if let Err(bad @ AuthMethodError::Type) = &validator {
         return Err(invalid(bad.to_string()));
     }
     let locality = string("TokenLocality")?;

@@ -15,7 +15,7 @@ pub mod tokens;
 use super::route::Permission;
 use super::wire::UNKNOWN_TOKEN;
 use super::{Context, parse_body_with};
-use crate::acl::{Speaker, Stranger};
+use crate::acl::{Caller, TokenError};
 use crate::call::{Call, Plan, Reply};
 use lictor_base::json::BadField;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -36,7 +36,7 @@ pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
 
 /// The response to a caller that lacks a permission.
-pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply {
+pub fn denied(speaker: &Caller, right: &Right, permission: Permission) -> Reply {
     let terse = matches!(permission, Permission::ReadTersely(_))
         || right.resource == Resource::Event
         || (right.access, right.resource) == (Access::Read, Resource::Query);
@@ -45,11 +45,11 @@ pub fn denied(speaker: &Speaker, right: &Right, permission: Permission) -> Reply
 }
 
 /// The response to a caller whose token is invalid.
-pub fn stranger(why: Stranger, permission: Permission) -> Reply {
+pub fn token_error(why: TokenError, permission: Permission) -> Reply {
     let status = match (why, permission) {
         (_, Permission::Own) => return Reply::text(403, UNKNOWN_TOKEN),
-        (Stranger::Reserved, _) | (_, Permission::Write(Resource::Event)) => 500,
-        (Stranger::Unknown | Stranger::Unfounded, _) => 403,
+        (TokenError::Reserved, _) | (_, Permission::Write(Resource::Event)) => 500,
+        (TokenError::Unknown | TokenError::Unfounded, _) => 403,
     };
     Reply::text(status, why.to_string())
 }

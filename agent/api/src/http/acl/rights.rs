@@ -1,9 +1,9 @@
 //! `/v1/internal/acl/authorize` and `/v1/acl/why`: tests a token's permissions without using them.
 
 use super::{parse_id, require_enabled};
-use crate::acl::Who;
+use crate::acl::Principal;
 use crate::call::{Call, Plan, Reply};
-use crate::http::openapi::acl::Wish;
+use crate::http::openapi::acl::AclQuestion;
 use crate::http::wire::UNKNOWN_TOKEN;
 use crate::http::{Context, parse_body_with, wire};
 use lictor_base::json::Object;
@@ -30,7 +30,7 @@ pub(in crate::http) struct Decision {
 
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let body = parse_body_with::<Wish>(call, super::body_error)?;
+    let body = parse_body_with::<AclQuestion>(call, super::body_error)?;
     let questions = body.as_array().map(Vec::as_slice).unwrap_or_default();
     if questions.len() > QUESTIONS_MAX {
         return Err(Reply::text(400, format!("Refusing to process more than {QUESTIONS_MAX} authorizations at once")));
@@ -65,7 +65,7 @@ pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let keeps_access = wanted != Access::List || context.facts.config.acl.list_keys;
     let wanted = if keeps_access { wanted } else { Access::Read };
     let accessor = match (text("accessor"), &context.speaker.who) {
-        ("", Who::Token(own)) => *own,
+        ("", Principal::Token(own)) => *own,
         ("", _) => Token::ANONYMOUS,
         (other, _) => {
             context.require(Access::Read, Resource::Acl, "")?;
@@ -103,8 +103,8 @@ fn parse_permission(resource: &str, access: &str) -> Result<(Resource, Access), 
     Ok((of, wanted))
 }
 
-fn decide(context: &Context<'_>, question: Wish) -> Result<Decision, Reply> {
-    let Wish { resource, segment, access } = question;
+fn decide(context: &Context<'_>, question: AclQuestion) -> Result<Decision, Reply> {
+    let AclQuestion { resource, segment, access } = question;
     let segment = segment.unwrap_or_default();
     let (of, wanted) = parse_permission(&resource, &access)?;
     let allow = context.speaker.may.allows(wanted, of, if of.has_names() { &segment } else { "" });

@@ -5,7 +5,7 @@ use super::{
     RESERVED_ID_PREFIX, ZERO_TIME, field_error, id_parameter, invalid_request, is_ready_leader, parse_definition,
     parse_id, require_enabled, require_present,
 };
-use crate::acl::{Who, digest};
+use crate::acl::{Principal, digest};
 use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::{BootstrapRequest, TokenDefinition};
 use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
@@ -88,7 +88,7 @@ fn unknown_token() -> Reply {
 /// The caller's token, including its secret.
 pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let Who::Token(accessor) = context.speaker.who else { return Err(unknown_token()) };
+    let Principal::Token(accessor) = context.speaker.who else { return Err(unknown_token()) };
     let acl = context.view.store.acl();
     let token = acl.token(accessor).ok_or_else(unknown_token)?;
     let linked = Linked::of(acl, AclRow::Token(Arc::clone(token)));
@@ -275,7 +275,7 @@ pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply
     if accessor == Token::ANONYMOUS {
         return Err(invalid_request("Delete operation not permitted on the anonymous token"));
     }
-    if context.speaker.who == Who::Token(accessor) {
+    if context.speaker.who == Principal::Token(accessor) {
         return Err(invalid_request("Deletion of the request's authorization token is not permitted"));
     }
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Token(accessor))), WriteAnswer::Boolean))

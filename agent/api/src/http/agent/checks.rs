@@ -1,7 +1,7 @@
 //! The checks of this agent, and reports of TTL checks.
 
 use crate::call::filter::shape;
-use crate::call::{Act, Call, Plan, Reply};
+use crate::call::{AgentAction, Call, Plan, Reply};
 use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
 use crate::http::wire::{self, WireCheck};
 use crate::http::{Context, decode_error, options, parse_body};
@@ -41,7 +41,7 @@ pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
 
 /// Runs a check now.
 pub fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
-    Ok(Plan::Act(Act::RunCheck(id.into())))
+    Ok(Plan::Act(AgentAction::RunCheck(id.into())))
 }
 
 /// The last changes of a check's status.

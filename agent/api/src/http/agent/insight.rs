@@ -15,7 +15,7 @@ pub fn metrics(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
 }
 
 /// The metrics of each interval as it ends, until the client goes away.
-pub fn figures(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn metrics_stream(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Stream(Source::Figures(Box::new(call.clone()))))
 }
 

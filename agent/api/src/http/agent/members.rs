@@ -1,7 +1,7 @@
 //! Members of the gossip pool: list, join, leave, and force-leave.
 
 use crate::call::filter::shape;
-use crate::call::{Act, Call, Plan, Reply, WanTopic};
+use crate::call::{AgentAction, Call, Plan, Reply, WanTopic};
 use crate::http::wan::{self, WanStatus};
 use crate::http::wire::{self, WireMember};
 use crate::http::{Context, options};
@@ -53,18 +53,18 @@ pub fn join(context: &Context<'_>, call: &Call, address: &str) -> Result<Plan, R
         true if !context.facts.config.server => Err(Reply::text(500, "Must be a server to join WAN cluster")),
         true if !wan::has_pool(context) => Err(Reply::text(500, "WAN Federation is disabled")),
         _ if address.is_empty() => Err(Reply::text(400, "Missing address")),
-        true => Ok(Plan::Act(Act::JoinWan { names, configured: false })),
-        false => Ok(Plan::Act(Act::Join(names))),
+        true => Ok(Plan::Act(AgentAction::JoinWan { names, configured: false })),
+        false => Ok(Plan::Act(AgentAction::Join(names))),
     }
 }
 
 pub fn leave(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
-    Ok(Plan::Act(Act::Leave))
+    Ok(Plan::Act(AgentAction::Leave))
 }
 
 /// Reads the configuration again; with `?report` it says what that has changed.
 pub fn reload(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    Ok(Plan::Act(Act::Reload { report: call.params.has("report") }))
+    Ok(Plan::Act(AgentAction::Reload { report: call.params.has("report") }))
 }
 
 /// Forces a failed member to leave, given by its name, or with `?wan` by `name.datacenter`.
@@ -73,11 +73,14 @@ pub fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Result<Pla
     let node = if call.params.has("wan") { name.strip_suffix(&suffix).unwrap_or(name) } else { name };
     if !context.local.members.iter().any(|member| member.name.eq_ignore_ascii_case(node)) {
         if wan::has_pool(context) {
-            return Ok(Plan::Act(Act::ForceLeaveWan { node: name.to_owned(), prune: call.params.has("prune") }));
+            return Ok(Plan::Act(AgentAction::ForceLeaveWan {
+                node: name.to_owned(),
+                prune: call.params.has("prune"),
+            }));
         }
         let hint =
             if call.params.has("wan") && wan::is_federated(context) { "; only servers know the WAN" } else { "" };
         return Err(Reply::text(500, format!("agent: No node found with name '{name}'{hint}")));
     }
-    Ok(Plan::Act(Act::ForceLeave { node: node.to_owned(), prune: call.params.has("prune") }))
+    Ok(Plan::Act(AgentAction::ForceLeave { node: node.to_owned(), prune: call.params.has("prune") }))
 }

@@ -1,8 +1,8 @@
 //! The services of this agent.
 
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::filter::shape;
-use crate::call::{Act, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
+use crate::call::{AgentAction, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
 use crate::http::{Context, options, parse_body};
@@ -41,7 +41,7 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
         subject: Subject::Service { id: id.to_owned() },
         encoding: Encoding { pretty: crate::http::pretty(context.facts, call), ..Encoding::default() },
         consistency: Consistency::Stale,
-        may: May::default(),
+        may: Permissions::default(),
     };
     let is_proxy = context.local.services.get(id).is_some_and(|service| service.kind != ServiceKind::Typical);
     if is_proxy {
@@ -77,7 +77,7 @@ pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
     let service = Change::RegisterService { spec, replace_checks };
     let Some(spec) = sidecar else { return Ok(Plan::local(service)) };
     let changes = [service, Change::RegisterSidecar { spec, replace_checks }];
-    Ok(Plan::Acts(changes.map(|change| Act::Local(Box::new(change))).into()))
+    Ok(Plan::Acts(changes.map(|change| AgentAction::Local(Box::new(change))).into()))
 }
 
 pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {

@@ -175,7 +175,7 @@ pub struct LoginRequest {
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "AclQuestion")]
 #[schemars(example = json!({"Resource": "key", "Segment": "app/a", "Access": "read"}))]
-pub struct Wish {
+pub struct AclQuestion {
     pub(crate) resource: String,
     /// The name of the resource.
     pub(crate) segment: Option<String>,

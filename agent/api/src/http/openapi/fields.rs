@@ -30,7 +30,7 @@ impl BodySchema {
         }))
     }
 
-    fn check_value(&self, schema: &Value, value: &Value) -> Result<(), Unknown> {
+    fn check_value(&self, schema: &Value, value: &Value) -> Result<(), UnknownFieldError> {
         let schema = self.resolve(schema);
         match value {
             Value::Array(items) => items.iter().try_for_each(|item| self.check_value(&schema["items"], item)),
@@ -39,18 +39,20 @@ impl BodySchema {
         }
     }
 
-    fn field(&self, schema: &Value, name: &str, value: &Value) -> Result<(), Unknown> {
+    fn field(&self, schema: &Value, name: &str, value: &Value) -> Result<(), UnknownFieldError> {
         // A map may have any keys.
         let Some(known) = schema["properties"].as_object() else {
             return self.check_value(&schema["additionalProperties"], value);
         };
         if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| same(scope, name)) {
-            let refused = || Err(Unknown::Scope { field: name.to_owned(), scopes });
+            let refused = || Err(UnknownFieldError::Scope { field: name.to_owned(), scopes });
             return if is_default(value) { Ok(()) } else { refused() };
         }
         match known.iter().find(|(known, _)| same(known, name)) {
             Some((_, schema)) => self.check_value(schema, value),
-            None if schema["additionalProperties"] == Value::Bool(false) => Err(Unknown::Field(name.to_owned())),
+            None if schema["additionalProperties"] == Value::Bool(false) => {
+                Err(UnknownFieldError::Field(name.to_owned()))
+            }
             None => Ok(()),
         }
     }
@@ -68,7 +70,7 @@ const SCOPES: [(&str, &str); 2] = [("Namespace", "Namespaces"), ("Partition", "P
 
 /// An unknown field, reported in the words of Go's decoder.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unknown {
+pub enum UnknownFieldError {
     #[error("json: unknown field {0:?}")]
     Field(String),
     #[error("json: unknown field {field:?} - {scopes} are a Consul Enterprise feature")]
@@ -78,8 +80,8 @@ pub enum Unknown {
 /// Refuses a body with fields that `T` does not have. In a list, every item is checked.
 ///
 /// # Errors
-/// [`Unknown`], with the field as it was written.
-pub fn check<T: JsonSchema>(body: &Value) -> Result<(), Unknown> {
+/// [`SelectorError`], with the field as it was written.
+pub fn check<T: JsonSchema>(body: &Value) -> Result<(), UnknownFieldError> {
     let known = BodySchema::of::<T>();
     match body {
         Value::Array(items) => items.iter().try_for_each(|item| known.check_value(&known.root, item)),
@@ -118,7 +120,7 @@ mod tests {
         let session = |body: Value| check::<b::SessionRequest>(&body).is_ok();
         assert!(session(json!({"Colour": "red"})) && !session(json!({"ServiceChecks": [{"Namespace": "team"}]})));
         let operations = json!([{"KV": {"Verb": "set", "Key": "a", "Valeu": "eA=="}}]);
-        assert_eq!(check::<b::Operation>(&operations), Err(Unknown::Field("Valeu".to_owned())));
+        assert_eq!(check::<b::Operation>(&operations), Err(UnknownFieldError::Field("Valeu".to_owned())));
     }
 
     #[test]

@@ -5,8 +5,8 @@ use super::responses::{ACL_DISABLED, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::acl;
 use crate::http::openapi::acl::{
-    AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest, PolicyDefinition,
-    RoleDefinition, TokenDefinition, Variables, Wish,
+    AclQuestion, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
+    PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
 };
 use crate::http::openapi::{json, list, one, param, words};
 use crate::http::route::Permission::{Filtered, Open, Own, Read, Write};
@@ -156,7 +156,7 @@ pub(super) const ROUTES: &[Route] = &[
         method: Method::Post,
         ..agent_put("/v1/internal/acl/authorize", Filtered, Body::Json, acl::rights::authorize)
             .says("Whether the client's token allows each of these", &[], list::<acl::rights::Decision>())
-            .reads(json::<Vec<Wish>>())
+            .reads(json::<Vec<AclQuestion>>())
             .or(&[ACL_DISABLED])
     },
     get("/v1/acl/why", Filtered, Catalog, acl::rights::why)

@@ -36,7 +36,7 @@ pub(super) const NODE: &[Route] = &[
     get("/v1/agent/metrics", Read(Resource::Agent), Agent, agent::insight::metrics)
         .says("The metrics of the last ten seconds", &[param::METRICS], &[json::<Metrics<'_>>(), TEXT])
         .or(&[words(415, "The Prometheus format is disabled.")]),
-    get("/v1/agent/metrics/stream", Read(Resource::Agent), Agent, agent::insight::figures).says(
+    get("/v1/agent/metrics/stream", Read(Resource::Agent), Agent, agent::insight::metrics_stream).says(
         "The metrics of every ten seconds, as a stream of JSON objects",
         &[],
         &[TEXT],
@@ -143,7 +143,7 @@ pub(super) const SERVICES: &[Route] = &[
         .says("Reports the status of a TTL check", &[], &[])
         .reads(json::<body::CheckUpdate>())
         .or(TTL_ERRORS),
-    get("/v1/agent/connect/ca/roots", Open, Catalog, connect::kept_roots).says(
+    get("/v1/agent/connect/ca/roots", Open, Catalog, connect::cached_roots).says(
         "The roots that sign, or have signed, certificates of services",
         &[param::READ, param::PEM],
         &[json::<WireRoots>(), PEM],

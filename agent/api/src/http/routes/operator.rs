@@ -10,7 +10,7 @@ use crate::http::route::{Body, Route};
 use crate::http::wire::WithQueryMeta;
 use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
 use lictor_catalog::acl::Resource;
-use lictor_core::order::Prospect;
+use lictor_core::order::RecoveryPlan;
 
 pub(super) const CLUSTER: &[Route] = &[
     get("/v1/snapshot", Write(Resource::Acl), Agent, snapshot::save).says(
@@ -126,11 +126,11 @@ pub(super) const RECOVERY: &[Route] = &[
         .says(
             "What recovering from the loss of most servers would do here; an addition to Consul's API",
             &[],
-            one::<Prospect>(),
+            one::<RecoveryPlan>(),
         )
         .or(&[words(409, "There is nothing to recover, or not here.")]),
     agent_put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
-        .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<Prospect>())
+        .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<RecoveryPlan>())
         .or(&[words(409, "There is nothing to recover, or not here, or the confirmation does not match.")]),
 ];
 

@@ -22,7 +22,7 @@ const CHANGES_MAX: usize = 128;
 /// A response that does not have the layout that its watch expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the answer is not what this endpoint gives")]
-pub struct Strange;
+pub struct MalformedResponseError;
 
 /// What a client knows about a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,12 +138,12 @@ impl Feed {
     /// The events that a response to this watch causes; empty if nothing has changed.
     ///
     /// # Errors
-    /// [`Strange`]; no event was made.
-    pub fn answered(&mut self, watch: usize, reply: &Reply) -> Result<String, Strange> {
+    /// [`MalformedResponseError`]; no event was made.
+    pub fn answered(&mut self, watch: usize, reply: &Reply) -> Result<String, MalformedResponseError> {
         let Some(state) = self.watches.get_mut(watch) else { return Ok(String::new()) };
         // The response for a key or prefix that does not exist.
         let body: &[u8] = if reply.status == 404 { b"[]" } else { &reply.body };
-        let rows = rows(state.watch.shape, body).ok_or(Strange)?;
+        let rows = rows(state.watch.shape, body).ok_or(MalformedResponseError)?;
         let mut out = String::new();
         let hasher = &self.hasher;
         let fingerprint = |row: &RawValue| ClientState::Present(hasher.hash_one(row.get()));
@@ -153,7 +153,7 @@ impl Feed {
         let covered_services: Option<BTreeSet<_>> =
             reply.header(PARTIAL).map(|_| rows.values().map(|row| service(row)).collect());
         if covered_services.is_some() && state.snapshot.is_err() {
-            return Err(Strange);
+            return Err(MalformedResponseError);
         }
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()

@@ -1,4 +1,4 @@
-use super::feed::{Feed, Strange};
+use super::feed::{Feed, MalformedResponseError};
 use crate::call::subscription::{PARTIAL, Position, Shape, Subscription, Watch};
 use crate::call::{Call, Method, Params, Reply};
 
@@ -179,7 +179,7 @@ fn rows_are_named_by_what_they_are() {
         let told = events(&feed.answered(0, &empty).expect("rows"));
         assert_eq!(told, [format!("2 delete {{\"Watch\":\"x\",\"Key\":{key:?}}}")], "{shape:?}");
         for broken in ["", "{", "7", r#"[{"X":1}]"#, "null"] {
-            assert_eq!(feed.answered(0, &Reply::json(broken)), Err(Strange), "{shape:?} {broken}");
+            assert_eq!(feed.answered(0, &Reply::json(broken)), Err(MalformedResponseError), "{shape:?} {broken}");
         }
         assert_eq!(feed.answered(9, &empty), Ok(String::new()), "a watch that is none");
     }
@@ -204,7 +204,7 @@ fn a_partial_answer_leaves_other_services_alone() {
     };
     let partial = |rows| instances(rows).with(PARTIAL, "true");
     let mut feed = Feed::new(0xab, Subscription { watches: vec![watch("x", Shape::Instances)], last: None });
-    assert_eq!(feed.answered(0, &partial(&[])), Err(Strange), "it cannot be the first");
+    assert_eq!(feed.answered(0, &partial(&[])), Err(MalformedResponseError), "it cannot be the first");
     let mut told = |reply| events(&feed.answered(0, &reply).expect("rows"));
     told(instances(&[("db", "1"), ("web", "2"), ("Web", "3")]));
     assert_eq!(told(partial(&[])), [""; 0]);

@@ -3,7 +3,7 @@
 use super::kv::Blob;
 use super::{Each, Encoded, go};
 use crate::call::Encoding;
-use lictor_gossip::{Announcement, UserEvent};
+use lictor_gossip::{EventRequest, UserEvent};
 use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
@@ -27,7 +27,7 @@ pub(in crate::http) struct WireEvent<'a> {
 impl<'a> From<&'a UserEvent> for WireEvent<'a> {
     fn from(event: &'a UserEvent) -> Self {
         let UserEvent { id, time, version, announcement } = event;
-        let Announcement { name, payload, node_filter, service_filter, tag_filter } = announcement;
+        let EventRequest { name, payload, node_filter, service_filter, tag_filter } = announcement;
         Self {
             id: *id,
             name,

@@ -3,7 +3,7 @@
 use super::date::rfc3339;
 use super::state::{address, truncate};
 use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status};
-use lictor_catalog::query::{Asker, Cause, Trouble};
+use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -167,8 +167,8 @@ impl From<&Trouble> for WireTrouble {
         };
         for asker in asked_by {
             match asker {
-                Asker::Service(name) => shown.asked_by.push(name.to_string()),
-                Asker::Node(name) => shown.asked_from.push(name.to_string()),
+                ServiceConsumer::Service(name) => shown.asked_by.push(name.to_string()),
+                ServiceConsumer::Node(name) => shown.asked_from.push(name.to_string()),
             }
         }
         shown

@@ -83,7 +83,7 @@ fn deregister(node: usize) -> Command {
 }
 
 fn plain(subject: Subject) -> Key {
-    (subject, Encoding::default(), May::default())
+    (subject, Encoding::default(), Permissions::default())
 }
 
 fn health(passing: bool) -> Query {
@@ -163,7 +163,7 @@ fn each_version_of_a_very_large_list_reserves_memory_but_waits_for_no_full_read(
     bench.finish();
     for id in 2..6 {
         let encoding = Encoding { near: Some(id.to_string()), ..Encoding::default() };
-        bench.wait(id, (web().0, encoding, May::default()), Index(0));
+        bench.wait(id, (web().0, encoding, Permissions::default()), Index(0));
     }
     bench.apply(register(0, "web", Status::Critical));
     let update = bench.running.pop().unwrap();
@@ -212,7 +212,7 @@ fn reads_that_are_cancelled_in_the_queue_are_never_evaluated() {
     let mut bench = Bench::new(10);
     for id in 0..100 {
         let encoding = Encoding { near: Some(id.to_string()), ..Encoding::default() };
-        bench.wait(id, (web().0, encoding, May::default()), Index(0));
+        bench.wait(id, (web().0, encoding, Permissions::default()), Index(0));
         bench.hub.cancel(id);
     }
     bench.finish();
@@ -289,7 +289,7 @@ fn key() -> impl Strategy<Value = Key> {
         let filtered = filtered && matches!(query, Query::HealthState { .. });
         let filter = filtered.then(|| Arc::new(Filter::compile("ServiceName == db", shape::CHECK).unwrap()));
         let hidden = Rule { resource: Resource::Node, name: "n2".to_owned(), prefix: true, level: Level::Deny };
-        let permissions = if restricted { Rights::new(true, &[hidden]).into() } else { May::default() };
+        let permissions = if restricted { Rights::new(true, &[hidden]).into() } else { Permissions::default() };
         (Subject::Catalog(query), Encoding { pretty, gzip, filter, ..Encoding::default() }, permissions)
     })
 }

@@ -3,8 +3,8 @@
 //! The accessors of an invitation's tokens are derived from it, so a retry finds them and creates no others. The last
 //! one is the receipt: a token without permissions, which records the machine and expires after the invitation.
 
-use super::NotEnrolled;
-use crate::acl::{digest, draw};
+use super::EnrolmentError;
+use crate::acl::{digest, generate_ids};
 use crate::authorize::DNS_TOKEN;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
@@ -38,7 +38,7 @@ pub(super) fn is_from_enrolment(token: &Token) -> bool {
 }
 
 /// Creates the token of an agent whose JWT is not an invitation.
-pub(super) async fn create<H: Host>(host: &H, node: &NodeName) -> Result<Secrets, NotEnrolled> {
+pub(super) async fn create<H: Host>(host: &H, node: &NodeName) -> Result<Secrets, EnrolmentError> {
     let agent = ensure(host, agent_token(host, host.secret(), node)).await?;
     Ok(Secrets { agent: agent.secret.clone(), dns: host.facts().config.acl.tokens.dns.clone() })
 }
@@ -69,12 +69,12 @@ impl<'a> Invitation<'a> {
         host: &H,
         node: &NodeName,
         machine: Option<Uuid>,
-    ) -> Result<Secrets, NotEnrolled> {
+    ) -> Result<Secrets, EnrolmentError> {
         let receipt = match stored(host, self.accessor(RECEIPT)) {
             Some(receipt) => receipt,
             None => self.create_tokens(host, node, machine).await?,
         };
-        let used = || NotEnrolled::InvitationUsed(node.clone());
+        let used = || EnrolmentError::InvitationUsed(node.clone());
         let agent = stored(host, self.accessor(AGENT_TOKEN)).ok_or_else(used)?;
         let is_for = |machine| receipt.digest == digest(receipt_secret(&agent, machine).reveal());
         let has_joined = host.view().store.node(node).is_some_and(|row| row.modify_index > receipt.create_index);
@@ -95,7 +95,7 @@ impl<'a> Invitation<'a> {
         host: &H,
         node: &NodeName,
         machine: Option<Uuid>,
-    ) -> Result<Arc<Token>, NotEnrolled> {
+    ) -> Result<Arc<Token>, EnrolmentError> {
         let agent = ensure(host, agent_token(host, self.accessor(AGENT_TOKEN), node)).await?;
         let token = |purpose| Token {
             accessor: self.accessor(purpose),
@@ -137,11 +137,11 @@ fn stored<H: Host>(host: &H, accessor: Uuid) -> Option<Arc<Token>> {
 }
 
 /// Creates a token at the leader, unless one has its accessor, and returns the one that the catalog then holds.
-async fn ensure<H: Host>(host: &H, token: Token) -> Result<Arc<Token>, NotEnrolled> {
+async fn ensure<H: Host>(host: &H, token: Token) -> Result<Arc<Token>, EnrolmentError> {
     let accessor = token.accessor;
     let mut command =
         AclCommand::Create(AclRow::Token(Arc::new(Token { local: true, created_ms: host.unix_ms(), ..token })));
-    draw(&mut command, || host.secret());
+    generate_ids(&mut command, || host.secret());
     host.write(Command::Acl(command), host.now() + CALL_TIMEOUT).await;
-    stored(host, accessor).ok_or(NotEnrolled::NoToken)
+    stored(host, accessor).ok_or(EnrolmentError::NoToken)
 }

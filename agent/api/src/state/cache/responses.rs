@@ -3,7 +3,7 @@
 use super::Entries;
 use super::budget::Entry;
 use super::history::Confirmation;
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::{Call, Method, Params, Reply};
 use crate::http::meta::ResponseMeta;
 use crate::state::signal::{Listener, Signal};
@@ -66,7 +66,7 @@ impl ReadKey {
 pub(crate) struct CachedResponse {
     reply: Reply,
     /// The token's permissions when the response arrived. It is not served once they are known to differ.
-    permissions: May,
+    permissions: Permissions,
     confirmed: Confirmation,
     /// As `confirmed`, counted from the start of a blocking query: its response may have been delayed.
     surely_confirmed: Confirmation,
@@ -81,7 +81,7 @@ impl CachedResponse {
     /// `None` if it is too large.
     pub(crate) fn new(
         reply: &Reply,
-        permissions: May,
+        permissions: Permissions,
         evaluated: RangeInclusive<Instant>,
         now: Instant,
     ) -> Option<Self> {
@@ -141,7 +141,12 @@ impl Entries {
     }
 
     /// A response with its age.
-    pub(crate) fn response(&mut self, key: &ReadKey, permissions: &May, now: Instant) -> Option<(Reply, Duration)> {
+    pub(crate) fn response(
+        &mut self,
+        key: &ReadKey,
+        permissions: &Permissions,
+        now: Instant,
+    ) -> Option<(Reply, Duration)> {
         let cached = self.responses.get_mut(key).filter(|cached| cached.permissions == *permissions)?;
         cached.used = now;
         Some((cached.reply.clone(), cached.confirmed.age(now)))

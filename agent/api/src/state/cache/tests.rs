@@ -1,5 +1,5 @@
 use super::*;
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::call::Reply;
 use crate::http::answer;
 use crate::rpc::views::{History, Stamp};
@@ -327,7 +327,8 @@ fn cache_response(
 ) -> ReadKey {
     let key = ReadKey { path: path.to_string(), ..ReadKey::default() };
     let reply = answer::read_headers(Reply::json(body.to_owned()), Index(index), true, age * 1000);
-    cache.admit_response(&key, CachedResponse::new(&reply, May::default(), at(second)..=at(second), at(second)));
+    cache
+        .admit_response(&key, CachedResponse::new(&reply, Permissions::default(), at(second)..=at(second), at(second)));
     key
 }
 
@@ -336,8 +337,8 @@ fn a_response_is_replaced_only_by_a_newer_one_and_needs_the_same_permissions() {
     let mut cache = Entries::default();
     for (version, second, expected) in [((7, 0), 10, 7), ((6, 5), 12, 7), ((8, 5), 13, 8), ((2, 0), 60, 2)] {
         let key = cache_response(&mut cache, "/", "{}", version, second);
-        assert_eq!(cache.response(&key, &May::default(), at(second)).unwrap().0.index(), Some(expected));
-        assert!(cache.response(&key, &May::nothing(), at(second)).is_none());
+        assert_eq!(cache.response(&key, &Permissions::default(), at(second)).unwrap().0.index(), Some(expected));
+        assert!(cache.response(&key, &Permissions::nothing(), at(second)).is_none());
     }
 }
 

@@ -1,7 +1,7 @@
 //! The leader's list of monitors and targets. It assigns each target by rendezvous hashing, and collects the votes.
 
 use super::poll::{ABSENCE_MAX, Ballot, Choice, Poll, ReceivedVote};
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::http::wire::votes::{WireBallot, WirePoll};
 use crate::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Report, Response, TEXT_MAX, Vote, digest};
 use crate::state::signal::Signal;
@@ -24,7 +24,7 @@ const ASSIGNMENTS_SIZE: usize = 256 << 10;
 #[derive(Debug, Default)]
 struct Monitor {
     zone: String,
-    permissions: May,
+    permissions: Permissions,
     first_heard: Instant,
     last_heard: Instant,
     /// Whether it knew of others when it was first heard.
@@ -67,7 +67,13 @@ impl Tally {
         self.monitors.values().any(|monitor| !monitor.targets.is_empty())
     }
 
-    pub(crate) fn receive(&mut self, node: &Arc<str>, permissions: &May, report: Report, now: Instant) -> Response {
+    pub(crate) fn receive(
+        &mut self,
+        node: &Arc<str>,
+        permissions: &Permissions,
+        report: Report,
+        now: Instant,
+    ) -> Response {
         let has_peers = self.monitors.len() > 1 || self.awaits_monitors(now);
         let monitor = self.monitors.entry(Arc::clone(node)).or_insert_with(|| {
             self.signal = Signal::default();

@@ -1,5 +1,5 @@
 use super::{Tally, Worker};
-use crate::acl::May;
+use crate::acl::Permissions;
 use crate::rpc::monitor::{Report, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::health::HealthCommand;
@@ -68,7 +68,7 @@ impl Cluster {
                     worker.finish(start.run, outcome, self.now);
                 }
                 let report = Report { zone: (at / 2).to_string(), ..worker.report(self.now) };
-                let permissions = if kind == 'd' { May::nothing() } else { May::default() };
+                let permissions = if kind == 'd' { Permissions::nothing() } else { Permissions::default() };
                 match self.tally.receive(&format!("m{at}").into(), &permissions, report, self.now) {
                     Response::Accepted(response) => worker.accept(response, &MonitorConfig::default(), self.now),
                     _ => worker.resend(),

@@ -3,7 +3,7 @@
 use super::{INTEGRITY_BATCH, Role};
 use crate::effect::{Effect, Job};
 use crate::report::{Digest, ReplicaReport};
-use crate::server::replica::Diverging;
+use crate::server::replica::DivergenceError;
 use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -61,7 +61,7 @@ impl Role {
 
     /// Must run after the replica's turn, so that the entries that confirm a log reach the disk before the
     /// confirmation.
-    pub(super) fn verify(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    pub(super) fn verify(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let (Some(replica), Some(cluster)) = (&mut self.replica, self.cluster) else { return Ok(()) };
         let before = self.verifier.integrity();
         self.verifier.finish(cluster, replica, now, effects)?;

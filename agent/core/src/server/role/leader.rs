@@ -2,7 +2,7 @@
 
 use super::{FULL_PASS_INTERVAL, Role, SHORT_PASS_INTERVAL};
 use crate::effect::Effect;
-use crate::server::replica::Diverging;
+use crate::server::replica::DivergenceError;
 use crate::server::tags::ServerTags;
 use crate::server::voters::Progress;
 use lictor_base::time::Instant;
@@ -107,7 +107,11 @@ impl Role {
     }
 
     /// Writes the state of each server to the log, so that any server can report it without a leader.
-    pub(super) fn report_server_states(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    pub(super) fn report_server_states(
+        &mut self,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), DivergenceError> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let commands = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
         if commands.is_empty() {

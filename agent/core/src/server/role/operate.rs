@@ -6,7 +6,7 @@
 
 use super::{Role, alive};
 use crate::effect::{Answer, Effect, Ticket};
-use crate::order::{CannotOperate, ORDERS_MAX, TIMEOUT};
+use crate::order::{ORDERS_MAX, OperationError, TIMEOUT};
 use crate::server::voters::keeps_quorum;
 use crate::unserved::Unserved;
 use crate::upgrade::UpgradeOrder;
@@ -50,10 +50,10 @@ impl Role {
         let voters = &replica.status().members.voters;
         let successor = to.map(|to| voters.iter().find(|voter| voter.node == to && voter.engine != self.engine));
         let refused = match successor {
-            Some(None) => to.map(CannotOperate::NotAVoter),
-            Some(Some(successor)) if !alive(&self.members, successor) => Some(CannotOperate::NoHeir),
+            Some(None) => to.map(OperationError::NotAVoter),
+            Some(Some(successor)) if !alive(&self.members, successor) => Some(OperationError::NoHeir),
             Some(Some(_)) => None,
-            None => self.successor(now).is_none().then_some(CannotOperate::NoHeir),
+            None => self.successor(now).is_none().then_some(OperationError::NoHeir),
         };
         let goal = Goal::Transfer(successor.flatten().map(|successor| successor.engine));
         self.begin_operation(ticket, goal, refused, now, effects);
@@ -68,9 +68,9 @@ impl Role {
         let left: Vec<_> = members.voters.iter().filter(|voter| voter.node != node).copied().collect();
         let living = left.iter().filter(|voter| alive(&self.members, voter)).count();
         let refused = if members.all().all(|member| member.node != node) {
-            Some(CannotOperate::NotFound(node))
+            Some(OperationError::NotFound(node))
         } else if left.len() < members.voters.len() && !keeps_quorum(living, left.len()) {
-            Some(CannotOperate::Quorum { server: node, alive: living, voters: left.len() })
+            Some(OperationError::Quorum { server: node, alive: living, voters: left.len() })
         } else {
             None
         };
@@ -92,7 +92,7 @@ impl Role {
             UpgradeOrder::Finish => {
                 let level = FEATURE_LEVEL;
                 let behind = self.server_levels().into_iter().find(|server| server.level < Some(level));
-                let refused = behind.map(|server| CannotOperate::NotUpgraded { server: server.name, level });
+                let refused = behind.map(|server| OperationError::NotUpgraded { server: server.name, level });
                 self.begin_operation(
                     ticket,
                     Goal::Finish,
@@ -112,11 +112,11 @@ impl Role {
         &mut self,
         ticket: Ticket,
         goal: Goal,
-        refused: Option<CannotOperate>,
+        refused: Option<OperationError>,
         now: Instant,
         effects: &mut Vec<Effect>,
     ) {
-        let full = (self.operations.len() >= ORDERS_MAX).then_some(CannotOperate::TooMany);
+        let full = (self.operations.len() >= ORDERS_MAX).then_some(OperationError::TooMany);
         if let Some(why) = refused.or(full) {
             return effects.push(Effect::Answer { ticket, answer: Answer::CannotOperate(why) });
         }
@@ -152,11 +152,11 @@ impl Role {
             Goal::Remove(_) if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
             Goal::Hold if self.is_hold_shared() => return Some(self.upgrade_answer(now)),
             Goal::Hold if now >= operation.deadline => {
-                return Some(Answer::CannotOperate(CannotOperate::HoldUnconfirmed));
+                return Some(Answer::CannotOperate(OperationError::HoldUnconfirmed));
             }
             Goal::Finish if self.feature_level() >= FEATURE_LEVEL => return Some(self.upgrade_answer(now)),
             Goal::Finish if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
-            _ if now >= operation.deadline => return Some(Answer::CannotOperate(CannotOperate::Late)),
+            _ if now >= operation.deadline => return Some(Answer::CannotOperate(OperationError::Late)),
             _ => {}
         }
         if now >= operation.next_try {

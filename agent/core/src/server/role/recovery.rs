@@ -10,7 +10,7 @@
 
 use super::{RECOVERY_BATCH, Recovered, Role, no_leader};
 use crate::effect::{Answer, Effect, Job, Ticket};
-use crate::order::{CannotRecover, Prospect};
+use crate::order::{ClusterRecoveryError, RecoveryPlan};
 use crate::server::lineage;
 use crate::server::replica::Replica;
 use crate::server::tags::ServerTags;
@@ -35,7 +35,7 @@ pub(super) struct LeaderlessPeriod {
 /// A recovery that is being written to disk.
 pub(super) struct PendingRecovery {
     ticket: Ticket,
-    prospect: Prospect,
+    prospect: RecoveryPlan,
     recovered_log: Recovered,
     store: Store,
 }
@@ -70,14 +70,14 @@ impl Role {
     /// What a recovery would do now.
     ///
     /// # Errors
-    /// [`CannotRecover`], as its variants say.
-    pub fn prospect(&self) -> Result<Prospect, CannotRecover> {
+    /// [`ClusterRecoveryError`], as its variants say.
+    pub fn prospect(&self) -> Result<RecoveryPlan, ClusterRecoveryError> {
         let (Some(replica), Some(cluster)) = (&self.replica, self.cluster) else {
-            return Err(CannotRecover::NoCluster);
+            return Err(ClusterRecoveryError::NoCluster);
         };
         let status = replica.status();
         if status.leader.is_some() || status.leading {
-            return Err(CannotRecover::HasLeader);
+            return Err(ClusterRecoveryError::HasLeader);
         }
         let voters = &status.members.voters;
         let describe = |member: &Member| format!("{} ({})", member.name, member.address.ip());
@@ -86,7 +86,7 @@ impl Role {
             member.map_or_else(|| voter.node.to_string(), describe)
         };
         if !status.members.is_voter(self.engine) {
-            return Err(CannotRecover::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
+            return Err(ClusterRecoveryError::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
         }
         let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.is_voter_alive(voter));
         // An unconfirmed log waits for all voters, and conflicting logs do not vote for each other.
@@ -94,16 +94,16 @@ impl Role {
         let (conflicting, alike): (Vec<&Voter>, Vec<_>) =
             able.partition(|voter| self.verifier.conflicts_with(voter.engine));
         if keeps_quorum(conflicting.len().max(alike.len()), voters.len()) {
-            return Err(CannotRecover::Majority { alive: living.len(), voters: voters.len() });
+            return Err(ClusterRecoveryError::Majority { alive: living.len(), voters: voters.len() });
         }
         let others: Vec<&Voter> = living.iter().filter(|voter| voter.engine != self.engine).collect();
         for other in others.iter().filter(|other| !conflicting.contains(other)) {
             let tags = self.members.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
             match tags.and_then(|tags| tags.log_end) {
-                None => return Err(CannotRecover::Silent(name(other))),
-                Some(end) if end > status.end => return Err(CannotRecover::Staler { fresher: name(other) }),
+                None => return Err(ClusterRecoveryError::Silent(name(other))),
+                Some(end) if end > status.end => return Err(ClusterRecoveryError::Staler { fresher: name(other) }),
                 Some(end) if end == status.end && other.node < self.config.me => {
-                    return Err(CannotRecover::NotFirst(name(other)));
+                    return Err(ClusterRecoveryError::NotFirst(name(other)));
                 }
                 Some(_) => {}
             }
@@ -115,7 +115,7 @@ impl Role {
                 && ServerTags::of(member).is_some_and(|tags| tags.cluster == Some(cluster))
                 && voters.iter().all(|voter| voter.node != member.id)
         });
-        Ok(Prospect {
+        Ok(RecoveryPlan {
             given_up: lost.iter().map(name).collect(),
             to_empty: others.into_iter().map(name).chain(non_voters.map(describe)).collect(),
             index: status.last.0,
@@ -136,18 +136,20 @@ impl Role {
         ticket: Ticket,
         confirm: &str,
         effects: &mut Vec<Effect>,
-    ) -> Result<(), CannotRecover> {
+    ) -> Result<(), ClusterRecoveryError> {
         let prospect = self.prospect()?;
         if prospect.confirm != confirm {
-            return Err(CannotRecover::Changed);
+            return Err(ClusterRecoveryError::Changed);
         }
-        let (Some(old), Some(cluster)) = (&self.replica, self.cluster) else { return Err(CannotRecover::NoCluster) };
+        let (Some(old), Some(cluster)) = (&self.replica, self.cluster) else {
+            return Err(ClusterRecoveryError::NoCluster);
+        };
         let me = Voter { engine: self.engine, node: self.config.me };
         let members = Members { voters: vec![me], learners: Vec::new() };
-        let (claim, mut store) = old.claim(&members).ok_or(CannotRecover::Busy)?;
+        let (claim, mut store) = old.claim(&members).ok_or(ClusterRecoveryError::Busy)?;
         for (index, command) in &claim.commands {
             // What this release cannot read was written by another one, and cannot be kept.
-            let entry = Entry::decode(command).map_err(|_unreadable| CannotRecover::Busy)?;
+            let entry = Entry::decode(command).map_err(|_unreadable| ClusterRecoveryError::Busy)?;
             store.apply(*index, &entry);
         }
         let cluster =

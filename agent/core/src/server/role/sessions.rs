@@ -3,7 +3,7 @@
 
 use super::Role;
 use crate::effect::Effect;
-use crate::server::replica::Diverging;
+use crate::server::replica::DivergenceError;
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, PreparedCommand, SessionCommand};
 
@@ -22,7 +22,7 @@ impl Role {
 
     /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while there is no leader, so that a session
     /// never gets less than its TTL.
-    pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.last_expiry) else {
             return Ok(());

@@ -7,7 +7,7 @@
 
 use super::{ABSENT_AFTER, PeerState, Verifier, voters};
 use crate::report::ReplicaReport;
-use crate::server::replica::Diverging;
+use crate::server::replica::DivergenceError;
 use lictor_base::time::Instant;
 use lictor_consensus::store::Integrity;
 use lictor_consensus::{EngineId, LogEnd, Status};
@@ -41,11 +41,16 @@ impl Verifier {
     }
 
     /// Looks for a bound, and confirms the log once it reaches that.
-    pub(super) fn confirm(&mut self, status: &Status, has_caught_up: bool, now: Instant) -> Result<(), Diverging> {
+    pub(super) fn confirm(
+        &mut self,
+        status: &Status,
+        has_caught_up: bool,
+        now: Instant,
+    ) -> Result<(), DivergenceError> {
         // After a start, the members are known only once the log is replayed.
         let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
         if self.integrity == Integrity::Shortened && voters(status).eq([self.me]) {
-            return Err(Diverging::Shortened);
+            return Err(DivergenceError::Shortened);
         }
         let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
         let of_leaders = reports.filter(|report| report.led >= Some(loss.epoch)).map(|report| report.end);

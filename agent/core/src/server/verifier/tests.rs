@@ -56,7 +56,7 @@ fn a_torn_log_elects_only_with_a_log_that_has_all_it_may_have_lost() {
 fn the_only_voter_goes_on_after_a_torn_write_but_not_after_a_cut() {
     let mut torn = verifier(Integrity::Torn, []);
     assert_eq!((torn.confirm(&status(1), false, NOW), torn.integrity()), (Ok(()), Integrity::Intact));
-    assert_eq!(verifier(Integrity::Shortened, []).confirm(&status(1), false, NOW), Err(Diverging::Shortened));
+    assert_eq!(verifier(Integrity::Shortened, []).confirm(&status(1), false, NOW), Err(DivergenceError::Shortened));
 }
 
 #[test]

@@ -7,7 +7,9 @@ use crate::os::clock;
 use crate::rpc::backup::BackupError;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
-use lictor_api::forward::{self, CALL_TIMEOUT, budget_ms, deadline, elsewhere, repeat, trusted, try_each};
+use lictor_api::forward::{
+    self, CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, try_each, with_retries,
+};
 use lictor_api::host::{Attempt, Host as _, Operation};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
@@ -40,7 +42,9 @@ impl Dispatcher {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let until = clock::now() + CALL_TIMEOUT;
         let token = self.speakers.secret_for(token);
-        let result = match repeat(self, 0, Operation::Read, || self.try_to_save(consistency, &token, 0, until)).await {
+        let result = match with_retries(self, 0, Operation::Read, || self.try_to_save(consistency, &token, 0, until))
+            .await
+        {
             Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => self.save_as_survivor(&token).map(Some),
             result => result,
         };
@@ -48,8 +52,8 @@ impl Dispatcher {
             Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
             Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
             // A lost read is repeated, so its outcome is never unknown.
-            Ok(None) => Err(forward::given_up(Unserved::Unreachable)),
-            Err(why) => Err(forward::given_up(why)),
+            Ok(None) => Err(forward::unserved_response(Unserved::Unreachable)),
+            Err(why) => Err(forward::unserved_response(why)),
         }
     }
 
@@ -78,7 +82,7 @@ impl Dispatcher {
             };
             match response {
                 Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
-                Some(Ok(Err(why))) => failure = forward::given_up(why),
+                Some(Ok(Err(why))) => failure = forward::unserved_response(why),
                 Some(Err(BackupError::Denied(reason))) => failure = Reply::text(403, reason),
                 Some(Err(BackupError::Failed(Failed::Refused(reason)))) => failure = Reply::text(500, reason),
                 Some(Err(BackupError::Failed(Failed::NotSent | Failed::Lost))) | None => {}
@@ -97,7 +101,7 @@ impl Dispatcher {
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
         }
-        Ok(authorize::may_save(self, &view, token).map(|()| saved(self, view, Consistency::Stale)))
+        Ok(authorize::authorize_backup(self, &view, token).map(|()| saved(self, view, Consistency::Stale)))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
@@ -123,15 +127,15 @@ impl Dispatcher {
         deadline: Instant,
     ) -> Attempt<SaveResult> {
         let view = self.view();
-        let servers = match elsewhere(self, forward::place_read(consistency, &view), hops) {
+        let servers = match forwarding_targets(self, forward::place_read(consistency, &view), hops) {
             Ok(Some(_)) if consistency == Consistency::Stale && !self.facts().config.server => forward::servers(self),
             Ok(Some(servers)) => servers,
             Ok(None) => {
-                return match trusted(self, view, consistency, deadline).await {
+                return match consistent_view(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only cached ones.
-                    Ok(view) => {
-                        Attempt::Done(authorize::may_save(self, &view, token).map(|()| saved(self, view, consistency)))
-                    }
+                    Ok(view) => Attempt::Done(
+                        authorize::authorize_backup(self, &view, token).map(|()| saved(self, view, consistency)),
+                    ),
                     Err(why) => Attempt::Unserved(why),
                 };
             }

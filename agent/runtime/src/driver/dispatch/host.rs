@@ -10,9 +10,9 @@ use crate::rpc::subscription;
 use crate::storage::datadir;
 use crate::telemetry::meter::{Meter, Metric};
 use bytes::Bytes;
-use lictor_api::acl::{ANYONE, Speakers};
+use lictor_api::acl::{ANYONE, TokenResolver};
 use lictor_api::ca::{authority, ingress, intermediate};
-use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
 use lictor_api::dispatch::leaves::{self, KeyGenerator};
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::http::{self, Context, autopilot, wire};
@@ -77,7 +77,7 @@ impl Host for Dispatcher {
         clock::unix_ms()
     }
 
-    fn speakers(&self) -> &Speakers {
+    fn speakers(&self) -> &TokenResolver {
         &self.speakers
     }
 
@@ -138,16 +138,20 @@ impl Host for Dispatcher {
         self.handle.read_index(deadline).await
     }
 
-    async fn act(&self, act: Act, deadline: Instant) -> Answer {
+    async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
         let port = self.handle.facts.config.ports.serf_lan;
-        let is_configured = matches!(act, Act::JoinConfigured(_));
+        let is_configured = matches!(act, AgentAction::JoinConfigured(_));
         let addresses = match act {
-            Act::Join(names) => join::resolve(&names, port).await,
-            Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.mdns).await,
-            Act::JoinWan { names, configured } => return Box::pin(self.join_wan(names, configured, deadline)).await,
-            Act::Reload { report } => return self.reload(report).await,
-            Act::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
-            Act::Leave => return self.handle.leave(deadline).await,
+            AgentAction::Join(names) => join::resolve(&names, port).await,
+            AgentAction::JoinConfigured(names) => {
+                join::resolve_configured(&names, &self.handle.facts, &self.mdns).await
+            }
+            AgentAction::JoinWan { names, configured } => {
+                return Box::pin(self.join_wan(names, configured, deadline)).await;
+            }
+            AgentAction::Reload { report } => return self.reload(report).await,
+            AgentAction::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
+            AgentAction::Leave => return self.handle.leave(deadline).await,
             act => return self.handle.act(act, deadline).await,
         };
         match addresses {

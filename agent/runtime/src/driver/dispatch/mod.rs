@@ -19,10 +19,10 @@ use crate::storage::tokens::TokenFile;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::Metric;
 use crate::telemetry::monitor::Monitor;
-use lictor_api::acl::Speakers;
-use lictor_api::authorize::{self, By};
+use lictor_api::acl::TokenResolver;
+use lictor_api::authorize::{self, Submitter};
 use lictor_api::cache::lookup;
-use lictor_api::call::{Act, Call, Method, Read, Reply, Subject};
+use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
 use lictor_api::dispatch;
 use lictor_api::host::Host;
 use lictor_api::http::answer;
@@ -38,7 +38,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
 use lictor_catalog::{Command, NodeCoordinate};
 use lictor_config::{AgentToken, AgentTokens};
-use lictor_core::effect::{Answer, Pushed};
+use lictor_core::effect::{Answer, PushResult};
 use lictor_core::order::Reloaded;
 use percent_encoding::percent_decode_str;
 use std::net::IpAddr;
@@ -62,7 +62,7 @@ pub struct Dispatcher {
     pub monitor: Arc<Monitor>,
     pub streams: Arc<WatchStreams>,
     pub leaves: Leaves,
-    pub speakers: Speakers,
+    pub speakers: TokenResolver,
     pub(crate) state: Arc<State>,
     /// For tokens that are set over the API; `None` if they are not persisted.
     tokens: Option<Mutex<TokenFile>>,
@@ -103,7 +103,7 @@ impl Dispatcher {
 
         let facts = &handle.facts;
         let config = &facts.config;
-        let speakers = Speakers::new(&config.acl, &config.datacenter, &facts.node_name);
+        let speakers = TokenResolver::new(&config.acl, &config.datacenter, &facts.node_name);
         if let Some(file) = &tokens {
             speakers.set_tokens(|tokens| file.apply(tokens));
         }
@@ -237,7 +237,7 @@ impl Dispatcher {
 
     /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
     /// anti-entropy are.
-    pub async fn submit(&self, command: Command, by: By<'_>) -> Pushed {
+    pub async fn submit(&self, command: Command, by: Submitter<'_>) -> PushResult {
         authorize::submit(self, command, by, || {}).await
     }
 
@@ -253,7 +253,9 @@ impl Dispatcher {
         self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
         self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
         match which {
-            AgentToken::Default | AgentToken::Agent | AgentToken::Files => self.handle.act(Act::Resync, deadline).await,
+            AgentToken::Default | AgentToken::Agent | AgentToken::Files => {
+                self.handle.act(AgentAction::Resync, deadline).await
+            }
             _ => Answer::Done,
         }
     }
@@ -269,7 +271,7 @@ impl Dispatcher {
         self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
         let new = self.speakers.tokens();
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
-            self.handle.act(Act::Resync, deadline).await;
+            self.handle.act(AgentAction::Resync, deadline).await;
         }
     }
 

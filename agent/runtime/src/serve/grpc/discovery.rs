@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::acl::May;
+use lictor_api::acl::Permissions;
 use lictor_api::host::Host as _;
 use lictor_api::{authorize, conditions};
 use lictor_catalog::Authorizer as _;
@@ -32,7 +32,7 @@ static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
 
 #[derive(PartialEq)]
 struct StreamPermissions {
-    may: May,
+    may: Permissions,
     /// Whether they are the token's own, and not a substitute during an outage.
     are_known: bool,
 }
@@ -167,7 +167,7 @@ impl DiscoveryStream {
         Ok(())
     }
 
-    fn watch(&self, name: String, target: Target, may: May) -> Updates {
+    fn watch(&self, name: String, target: Target, may: Permissions) -> Updates {
         let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
         let values = self.watches.subscribe(&self.token, &resource, Some(may.clone()));
         let settings = Arc::clone(&self.settings);
@@ -187,7 +187,7 @@ impl DiscoveryStream {
     }
 
     /// Only a client that may read a service can raise a trouble about it.
-    fn report(&self, may: &May) {
+    fn report(&self, may: &Permissions) {
         let is_readable =
             |name| Target::parse(name, &self.settings).is_some_and(|target| may.service_read(target.service()));
         self.set_condition(self.session.rejections().find(|(name, _)| is_readable(name)).map(|(name, reason)| {

@@ -16,8 +16,8 @@ use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{Condition, ConditionKind, Secret};
-use lictor_mesh::{Incomplete, Role, Snapshot, Source};
-use lictor_xds::{BadRequest, Decoder, Request, Resources, Session};
+use lictor_mesh::{Role, Snapshot, SnapshotError, Source};
+use lictor_xds::{Decoder, Request, RequestError, Resources, Session};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -60,7 +60,7 @@ pub(super) struct XdsStream {
     snapshot: Option<Snapshot>,
     /// The services of a terminating gateway that the token may not write.
     denied: BTreeSet<String>,
-    snapshots: BoxStream<'static, Result<Snapshot, Incomplete>>,
+    snapshots: BoxStream<'static, Result<Snapshot, SnapshotError>>,
     ticks: Interval,
     /// Those that have been logged.
     warnings: BTreeSet<String>,
@@ -202,9 +202,9 @@ impl XdsStream {
         Ok(())
     }
 
-    async fn update(&mut self, snapshot: Result<Snapshot, Incomplete>) -> Result<(), Status> {
+    async fn update(&mut self, snapshot: Result<Snapshot, SnapshotError>) -> Result<(), Status> {
         self.lacks_intentions =
-            matches!(snapshot, Err(Incomplete::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
+            matches!(snapshot, Err(SnapshotError::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.
@@ -286,6 +286,6 @@ pub(super) fn ticks() -> Interval {
     ticks
 }
 
-pub(super) fn invalid(error: BadRequest) -> Status {
+pub(super) fn invalid(error: RequestError) -> Status {
     Status::new(Code::InvalidArgument, error)
 }

@@ -3,7 +3,7 @@
 use crate::driver::dispatch::Dispatcher;
 use crate::os::task;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use lictor_api::acl::May;
+use lictor_api::acl::Permissions;
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::host::Host as _;
 use lictor_base::sync::lock;
@@ -38,7 +38,7 @@ impl Agent for Api {
 }
 
 /// A token, what it reads, and its permissions if a change of them must cause a new read.
-type Key = (String, Resource, Option<May>);
+type Key = (String, Resource, Option<Permissions>);
 
 /// The running watches. Each ends with its last subscriber.
 pub(super) struct Watches {
@@ -60,7 +60,7 @@ impl Watches {
         self: &Arc<Self>,
         token: &Secret,
         resource: &Resource,
-        may: Option<May>,
+        may: Option<Permissions>,
     ) -> BoxStream<'static, Data> {
         let mut receiver = self
             .running()

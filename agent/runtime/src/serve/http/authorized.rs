@@ -25,7 +25,7 @@ impl<B> AuthorizedBody<B> {
         let refused = async move {
             loop {
                 tokio::time::sleep(RECHECK_INTERVAL).await;
-                if !dispatch::admits(&*dispatcher, &call).await {
+                if !dispatch::is_route_authorized(&*dispatcher, &call).await {
                     return;
                 }
             }

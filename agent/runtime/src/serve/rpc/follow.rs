@@ -38,7 +38,7 @@ async fn send_changes(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<
                 }
                 let dispatcher = Arc::clone(&dispatcher);
                 let token = Arc::clone(&token);
-                waits.spawn(async move { views::changes(&*dispatcher, &request, &token).await });
+                waits.spawn(async move { views::next_follow_message(&*dispatcher, &request, &token).await });
                 continue;
             }
         };

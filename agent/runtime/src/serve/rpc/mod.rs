@@ -26,8 +26,8 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use lictor_api::port::enrol::{self, NotEnrolled};
-use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
+use lictor_api::port::enrol::{self, EnrolmentError};
+use lictor_api::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_api::rpc::views::Content;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
@@ -75,7 +75,7 @@ const DRAIN: Duration = Duration::from_secs(60);
 /// What the requests of one connection share.
 pub(super) struct Connection {
     dispatcher: Arc<Dispatcher>,
-    caller: Caller,
+    caller: PeerConnection,
     session: Session,
     /// What is left of [`BYTES_MAX`].
     bytes: Arc<Semaphore>,
@@ -119,7 +119,7 @@ async fn connection(
     let _ = stream.set_nodelay(true);
     let socket = ArcSwapOption::<Socket>::from_pointee(SockRef::from(&stream).try_clone().ok());
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
-    let caller = Caller::new(session.peer(), session.encrypted);
+    let caller = PeerConnection::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
@@ -319,10 +319,10 @@ fn refusal(why: &PortError) -> PortResponse {
 }
 
 /// The certificate or the settings for a new agent, or the reason for a refusal.
-fn enrolment_response<T: Into<Bytes>>(result: Result<T, NotEnrolled>) -> PortResponse {
+fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentError>) -> PortResponse {
     match result {
         Ok(body) => reply(StatusCode::OK, body),
-        Err(NotEnrolled::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        Err(EnrolmentError::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
         Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
     }
 }
@@ -333,7 +333,7 @@ async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Di
     let settings = enrol::settings_for(dispatcher, &request, machine, key.as_deref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
-        (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
+        (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
             match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
                 Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
@@ -376,7 +376,11 @@ async fn sender(frames: &mut FrameReader<Incoming>, dispatcher: &Dispatcher) -> 
     if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BodyError::Broken) }
 }
 
-async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<PortResponse, BodyError> {
+async fn envelopes(
+    body: Incoming,
+    dispatcher: &Dispatcher,
+    caller: &PeerConnection,
+) -> Result<PortResponse, BodyError> {
     let mut frames = FrameReader::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // A sender without a cluster has nothing to send. Once it joins one, it greets again.
@@ -390,7 +394,7 @@ async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> 
     Ok(reply(StatusCode::OK, Bytes::new()))
 }
 
-async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<PortResponse, BodyError> {
+async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection) -> Result<PortResponse, BodyError> {
     let mut frames = FrameReader::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // As above: a sender without a cluster has nothing to send.
