@@ -1,4 +1,4 @@
-//! Starts the background tasks of a process, as `runtime/src/assemble.rs` does.
+//! Starts the background tasks of a process, as `runtime/src/assemble/` does.
 
 use super::host::SimHost;
 use super::task::{Origin, TaskOutput};

@@ -1,4 +1,4 @@
-//! Carries out effects in the simulated world, in order, as `runtime/src/driver/world.rs`, `disk.rs`, `files.rs` and
+//! Carries out effects in the simulated world, in order, as `runtime/src/driver/effects.rs`, `disk.rs`, `writer.rs` and
 //! `gossip.rs` do.
 
 use super::bug::{self, Bug};

@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 /// The delay that a message gains between two datacenters, in ns.
 const DISTANCE: u64 = 40 * MS;
 
-/// Size from which a message waits behind other large ones, as in `runtime/src/rpc/pacing.rs`.
+/// Size from which a message waits behind other large ones, as in `runtime/src/limits/pacing.rs`.
 const LARGE: usize = 16 << 10;
 
 /// The links between datacenters.
@@ -171,7 +171,7 @@ impl World {
         self.net.way(&mut self.rng) + if is_far { DISTANCE } else { 0 }
     }
 
-    /// As `runtime/src/net/wan.rs`. The servers of a secondary have those of the primary in `retry_join_wan`.
+    /// As `runtime/src/serve/wan.rs`. The servers of a secondary have those of the primary in `retry_join_wan`.
     pub(super) fn start_wan_tasks(&mut self, node: usize) {
         let Some(process) = self.process(node).filter(|_| self.nodes[node].server) else { return };
         let Some(datacenter) = self.nodes[node].datacenter else { return };

@@ -39,7 +39,7 @@ pub(super) const RPC_PORT: u16 = 8300;
 pub(super) const WAN_PORT: u16 = 8302;
 /// The wall clock at the world's time 0, in ms.
 const EPOCH_MS: u64 = 1_700_000_000_000;
-/// As `runtime/src/assemble.rs`.
+/// As `runtime/src/assemble/`.
 const STORE_CACHE: usize = 1 << 20;
 
 /// The configuration that all nodes share. It is parsed once, since that takes longer than starting a node.
@@ -160,7 +160,7 @@ impl Node {
         let opened = open(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
         if made && opened.is_err() {
             // The program creates the store under a temporary name, so an incomplete one is not found
-            // (`runtime/src/assemble.rs`).
+            // (`runtime/src/assemble/`).
             self.disk.wipe();
         }
         opened.map_err(|error| error.to_string())
@@ -190,7 +190,7 @@ impl Node {
         Ok(gossip)
     }
 
-    /// Assembles a process, in the order of `runtime/src/assemble.rs`.
+    /// Assembles a process, in the order of `runtime/src/assemble/`.
     pub(super) fn start(
         &mut self,
         facts: Facts,

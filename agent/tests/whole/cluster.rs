@@ -43,7 +43,7 @@ wraps!(Cluster);
 wraps!(Agent);
 
 /// Maximum time for any expected state, even on a busy machine. Speed is measured by the simulator and by
-/// `examples/figures.rs`.
+/// `examples/benchmarks/figures.rs`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {

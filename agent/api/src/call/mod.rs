@@ -1,4 +1,4 @@
-//! A request and its answer as plain values, and what a handler may ask for. `runtime/src/http/server.rs` converts them from and
+//! A request and its answer as plain values, and what a handler may ask for. `runtime/src/serve/http/server.rs` converts them from and
 //! to hyper, the internal RPC carries them as they are, and tests build them by hand.
 
 pub mod filter;

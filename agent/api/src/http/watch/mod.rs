@@ -53,7 +53,7 @@
 //! - Lines that begin with `:` are comments: one after every 15 s of silence, and one when a watch cannot be read for
 //!   now.
 //!
-//! This module makes the plan; [`feed`] knows what a client has received; `runtime/src/http/watch.rs` reads and writes.
+//! This module makes the plan; [`feed`] knows what a client has received; `runtime/src/serve/http/watch.rs` reads and writes.
 
 pub mod feed;
 #[cfg(test)]
