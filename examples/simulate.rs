@@ -85,7 +85,7 @@ fn run(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> Ended {
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
     })?;
     let broken = violated_invariants(&simulation);
-    Ok((simulation, violated_invariants))
+    Ok((simulation, broken))
 }
 
 fn replay(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> String {
@@ -113,12 +113,12 @@ impl Totals {
             *self.faults.entry(name).or_default() += count;
         }
         let alone = wishes.count == 1;
-        if alone || !violated_invariants.is_empty() {
+        if alone || !broken.is_empty() {
             println!("{size}, trace {:016x}:\n  {}", simulation.world.trace.hash(), simulation.plan.join("\n  "));
         }
-        if !violated_invariants.is_empty() {
+        if !broken.is_empty() {
             self.failures += 1;
-            for (name, problem) in violated_invariants {
+            for (name, problem) in broken {
                 println!("  broken: {name}: {problem}");
             }
             println!("replay: {}", replay(seed, wishes));
