@@ -37,11 +37,12 @@ impl EmbeddedAgent {
     /// # Errors
     /// If the thread cannot be created.
     pub fn spawn(config: Resolved, sources: Box<dyn ConfigSource + Send>, log: LogHandle) -> io::Result<Self> {
-        let (states, state) = watch::channel(State::Starting);
+        let (state_sender, state) = watch::channel(State::Starting);
         let (stop, stop_requested) = oneshot::channel();
         let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
             let result = new_runtime().and_then(|runtime| {
-                let result = runtime.block_on(run(ManagedAgent::start(config, sources, log), &states, stop_requested));
+                let result =
+                    runtime.block_on(run(ManagedAgent::start(config, sources, log), &state_sender, stop_requested));
                 runtime.shutdown_timeout(STOP_TIMEOUT);
                 result
             });
@@ -50,7 +51,7 @@ impl EmbeddedAgent {
                 Ok(Some(ExitReason::Fatal(problem))) => problem,
                 Ok(Some(ExitReason::Left) | None) => "it has left the cluster".to_owned(),
             };
-            states.send_replace(State::Stopped(reason));
+            state_sender.send_replace(State::Stopped(reason));
         })?;
         Ok(Self { state, thread: Some((stop, thread)) })
     }
@@ -62,8 +63,8 @@ impl EmbeddedAgent {
 
     /// Waits until the agent stops by itself, and returns the reason.
     pub async fn stopped(&self) -> String {
-        let mut states = self.state.clone();
-        match states.wait_for(|state| matches!(state, State::Stopped(_))).await.as_deref() {
+        let mut receiver = self.state.clone();
+        match receiver.wait_for(|state| matches!(state, State::Stopped(_))).await.as_deref() {
             Ok(State::Stopped(reason)) => reason.clone(),
             _ => "its thread has failed".to_owned(),
         }
@@ -81,25 +82,25 @@ impl Drop for EmbeddedAgent {
 
 async fn run(
     start: impl Future<Output = Result<ManagedAgent, StartError>>,
-    states: &watch::Sender<State>,
+    state_sender: &watch::Sender<State>,
     mut stop_requested: oneshot::Receiver<()>,
 ) -> Result<Option<ExitReason>, StartError> {
     let mut agent = tokio::select! {
         started = start => started?,
         _ = &mut stop_requested => return Ok(None),
     };
-    states.send_replace(State::Running);
-    let ending = match agent.serve(stop_requested).await {
-        Wakeup::Interrupted(_) => {
+    state_sender.send_replace(State::Running);
+    let exit_reason = match agent.run_until(stop_requested).await {
+        Wakeup::External(_) => {
             let answer = agent.running.handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT).await;
             (answer == Answer::Done).then_some(ExitReason::Left)
         }
-        Wakeup::Ended(ending) => ending,
+        Wakeup::Exited(exit_reason) => exit_reason,
     };
-    if ending == Some(ExitReason::Left) {
-        agent.forget_peers();
+    if exit_reason == Some(ExitReason::Left) {
+        agent.forget_peers_after_leave();
     }
     tokio::time::sleep(FLUSH_DELAY).await;
     agent.stop(ExitCode::SUCCESS).await;
-    Ok(ending)
+    Ok(exit_reason)
 }

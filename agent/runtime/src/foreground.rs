@@ -50,12 +50,12 @@ async fn start_and_serve(
     log: LogHandle,
 ) -> Result<ExitCode, StartError> {
     // These would end the process by default. Now a reload that is requested during the start happens after it.
-    let commands = Signals::new(&[signals::RELOAD, signals::DUMP_METRICS]).map_err(StartError::Signals)?;
+    let control_signals = Signals::new(&[signals::RELOAD, signals::DUMP_METRICS]).map_err(StartError::Signals)?;
     let agent = ManagedAgent::start(config, sources, log).await?;
     // Only now, so that they still end a start that waits for servers.
-    let stops = Signals::new(&[signals::INTERRUPT, signals::TERMINATE]).map_err(StartError::Signals)?;
+    let stop_signals = Signals::new(&[signals::INTERRUPT, signals::TERMINATE]).map_err(StartError::Signals)?;
     announce(&agent);
-    Ok(serve(agent, commands, stops).await)
+    Ok(handle_signals(agent, control_signals, stop_signals).await)
 }
 
 fn announce(agent: &ManagedAgent) {
@@ -72,37 +72,37 @@ fn announce(agent: &ManagedAgent) {
 }
 
 /// Handles signals until one of them stops the agent, or it ends by itself.
-async fn serve(mut agent: ManagedAgent, mut commands: Signals, mut stops: Signals) -> ExitCode {
-    let leaves = loop {
+async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, mut stop_signals: Signals) -> ExitCode {
+    let should_leave = loop {
         let signal = async {
             tokio::select! {
-                signal = stops.next() => signal,
-                signal = commands.next() => signal,
+                signal = stop_signals.next() => signal,
+                signal = control_signals.next() => signal,
             }
         };
-        match agent.serve(signal).await {
-            Wakeup::Interrupted(signals::RELOAD) => agent.reload().await,
-            Wakeup::Interrupted(signals::DUMP_METRICS) => {
+        match agent.run_until(signal).await {
+            Wakeup::External(signals::RELOAD) => agent.reload().await,
+            Wakeup::External(signals::DUMP_METRICS) => {
                 console::write(LogLevel::Info, &metrics::dump(&agent.running.handle))
             }
-            Wakeup::Interrupted(signals::INTERRUPT) => break !agent.config.leave.skip_leave_on_interrupt,
-            Wakeup::Interrupted(_) => break agent.config.leave.leave_on_terminate,
-            Wakeup::Ended(ending) => {
+            Wakeup::External(signals::INTERRUPT) => break !agent.config.leave.skip_leave_on_interrupt,
+            Wakeup::External(_) => break agent.config.leave.leave_on_terminate,
+            Wakeup::Exited(exit_reason) => {
                 service_manager::stopping();
                 tokio::time::sleep(FLUSH_DELAY).await;
-                return finish(agent, ending, stops).await;
+                return stop_after_exit(agent, exit_reason, stop_signals).await;
             }
         }
     };
     service_manager::stopping();
-    if leaves { leave(agent, stops).await } else { stop_without_leaving(agent, stops).await }
+    if should_leave { leave(agent, stop_signals).await } else { stop_without_leaving(agent, stop_signals).await }
 }
 
 /// A leader hands over first, so that the others need not wait for an election. A second signal cuts that short.
-async fn stop_without_leaving(agent: ManagedAgent, mut stops: Signals) -> ExitCode {
+async fn stop_without_leaving(agent: ManagedAgent, mut stop_signals: Signals) -> ExitCode {
     tokio::select! {
         () = lictor_api::forward::hand_over(&*agent.running.live.dispatcher) => {}
-        _ = stops.next() => {}
+        _ = stop_signals.next() => {}
     }
     match agent.config.dev {
         true => tracing::info!("stopping; the state in memory is lost"),
@@ -112,9 +112,9 @@ async fn stop_without_leaving(agent: ManagedAgent, mut stops: Signals) -> ExitCo
 }
 
 /// Leaves the cluster before stopping. A second signal or the timeout cuts this short.
-async fn leave(mut agent: ManagedAgent, mut stops: Signals) -> ExitCode {
+async fn leave(mut agent: ManagedAgent, mut stop_signals: Signals) -> ExitCode {
     let handle = Arc::clone(&agent.running.handle);
-    let ending = tokio::select! {
+    let exit_reason = tokio::select! {
         answer = handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
             Answer::Done => Some(ExitReason::Left),
             answer => {
@@ -122,19 +122,19 @@ async fn leave(mut agent: ManagedAgent, mut stops: Signals) -> ExitCode {
                 return agent.stop(ExitCode::FAILURE).await;
             }
         },
-        ending = agent.running.endings.recv() => ending,
-        _ = stops.next() => return agent.stop(ExitCode::FAILURE).await,
+        exit_reason = agent.running.endings.recv() => exit_reason,
+        _ = stop_signals.next() => return agent.stop(ExitCode::FAILURE).await,
     };
-    finish(agent, ending, stops).await
+    stop_after_exit(agent, exit_reason, stop_signals).await
 }
 
 /// Stops an agent that has left the cluster or has failed.
-async fn finish(agent: ManagedAgent, ending: Option<ExitReason>, mut stops: Signals) -> ExitCode {
-    let code = match ending {
+async fn stop_after_exit(agent: ManagedAgent, exit_reason: Option<ExitReason>, mut stop_signals: Signals) -> ExitCode {
+    let code = match exit_reason {
         Some(ExitReason::Left) => {
-            agent.forget_peers();
+            agent.forget_peers_after_leave();
             if agent.config.server {
-                drain(&agent, &mut stops).await;
+                drain(&agent, &mut stop_signals).await;
             }
             ExitCode::SUCCESS
         }
@@ -149,14 +149,14 @@ async fn finish(agent: ManagedAgent, ending: Option<ExitReason>, mut stops: Sign
 }
 
 /// Serves clients that still use this server, until there are none, `leave_drain_time` is over, or a signal comes.
-async fn drain(agent: &ManagedAgent, stops: &mut Signals) {
+async fn drain(agent: &ManagedAgent, stop_signals: &mut Signals) {
     let meter = &agent.running.handle.meter;
     let deadline = clock::now() + agent.config.leave.leave_drain_time;
     while clock::now() < deadline {
         let requests = meter.requests();
         tokio::select! {
             () = tokio::time::sleep(DRAIN_IDLE_TIME.min(clock::time_until(deadline))) => {}
-            _ = stops.next() => return,
+            _ = stop_signals.next() => return,
         }
         if meter.requests() == requests {
             return;

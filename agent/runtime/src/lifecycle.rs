@@ -36,10 +36,10 @@ pub(crate) struct ManagedAgent {
     _pid_file: Option<PidFile>,
 }
 
-/// Why [`ManagedAgent::serve`] has returned.
+/// Why [`ManagedAgent::run_until`] has returned.
 pub(crate) enum Wakeup<T> {
-    Interrupted(T),
-    Ended(Option<ExitReason>),
+    External(T),
+    Exited(Option<ExitReason>),
 }
 
 impl ManagedAgent {
@@ -74,16 +74,16 @@ impl ManagedAgent {
         self.reloader.reload(&self.running.live).await;
     }
 
-    /// Performs reloads until the agent ends or `interrupt` completes. A reload in progress is finished first.
-    pub(crate) async fn serve<T>(&mut self, interrupt: impl Future<Output = T>) -> Wakeup<T> {
+    /// Performs reloads until the agent ends or `external` completes. A reload in progress is finished first.
+    pub(crate) async fn run_until<T>(&mut self, external: impl Future<Output = T>) -> Wakeup<T> {
         let Self { config, running, reloader, .. } = self;
-        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::POLL_INTERVAL));
+        let (mut external, mut poll_files) = (std::pin::pin!(external), tokio::time::interval(reload::POLL_INTERVAL));
         loop {
             tokio::select! {
-                value = &mut interrupt => return Wakeup::Interrupted(value),
-                ending = running.endings.recv() => return Wakeup::Ended(ending),
-                Some(client) = running.reloads.recv() => {
-                    let _ = client.send(reloader.reload(&running.live).await);
+                value = &mut external => return Wakeup::External(value),
+                exit_reason = running.endings.recv() => return Wakeup::Exited(exit_reason),
+                Some(responder) = running.reloads.recv() => {
+                    let _ = responder.send(reloader.reload(&running.live).await);
                 }
                 _ = poll_files.tick(), if config.auto_reload_config => {
                     if reloader.is_outdated() {
@@ -95,7 +95,7 @@ impl ManagedAgent {
     }
 
     /// After a leave, forgets the members unless the next start is to join them again.
-    pub(crate) fn forget_peers(&self) {
+    pub(crate) fn forget_peers_after_leave(&self) {
         if self.config.leave.rejoin_after_leave == Some(false) {
             self.running.forget_peers();
         }

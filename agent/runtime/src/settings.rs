@@ -62,7 +62,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
 }
 
 /// The settings for this agent's own node, services and checks.
-pub(crate) fn owned_settings(config: &Resolved, me: Uuid) -> Settings {
+pub(crate) fn registry_settings(config: &Resolved, me: Uuid) -> Settings {
     Settings {
         node: own_node(config, me),
         local: LocalOptions {

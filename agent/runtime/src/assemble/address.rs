@@ -18,7 +18,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 /// Returns the configuration once its advertised address is one that the other members can reach.
 pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -> Result<Resolved, StartError> {
     let start = clock::now();
-    let mut rejected = None;
+    let mut last_rejection = None;
     loop {
         let address = config.addresses.advertise;
         let may_precede_dhcp = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
@@ -28,7 +28,9 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
         let Some(current) = sources.detect_address() else { return Ok(config) };
         config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
-        if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
+        if last_rejection.is_none_or(|(rejected, rejected_at)| {
+            rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
+        }) {
             // The name server may come with DHCP too.
             let is_overdue = || address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL;
             if is_usable(&config).await.unwrap_or_else(|| !address.is_loopback() && is_overdue()) {
@@ -38,7 +40,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
                 "waiting for a network address: this agent joins other machines, which cannot reach it at {address}; \
                  to start at once, set bind_addr or advertise_addr"
             );
-            rejected = Some((address, clock::now()));
+            last_rejection = Some((address, clock::now()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

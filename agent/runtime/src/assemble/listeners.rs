@@ -45,13 +45,13 @@ pub(super) fn serve(
 
 fn serve_dns(
     tasks: &mut JoinSet<()>,
-    addresses: Vec<(Vec<std::net::UdpSocket>, std::net::TcpListener)>,
+    sockets_by_address: Vec<(Vec<std::net::UdpSocket>, std::net::TcpListener)>,
     reloadable: &Reloadable,
 ) {
     let source = Arc::new(DnsSource::new(Arc::clone(&reloadable.dispatcher), Arc::clone(&reloadable.staleness)));
     let settings = Arc::clone(&reloadable.dns);
     let server = Arc::new(lictor_dns::server::Server::new(move || settings.load_full(), source));
-    for sockets in addresses {
+    for sockets in sockets_by_address {
         let server = Arc::clone(&server);
         let tls = Arc::clone(&reloadable.tls);
         tasks.spawn(async move {

@@ -99,7 +99,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     let reloadable = Reloadable::with_options(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
 
     // What carries out the state machine's effects.
-    let (ending_sender, endings) = mpsc::unbounded_channel();
+    let (exit_sender, exit_receiver) = mpsc::unbounded_channel();
     let gossip_responses = Arc::new(PendingResponses::default());
     let mut threads = Vec::new();
     let mut runner = EffectRunner {
@@ -112,18 +112,18 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         prober: Prober::new(original_limits, config.check_config.agent_tls.then(|| Arc::clone(&tls))),
         disk: None,
         files: LocalWriter::start(local, Arc::clone(&handle)).map_err(StartError::Thread)?,
-        endings: ending_sender.clone(),
+        endings: exit_sender.clone(),
         peers: Vec::new(),
     };
     if let Some(log) = server_log {
-        let (queue, thread) = threads::spawn_disk(log, &handle, &ending_sender).map_err(StartError::Thread)?;
+        let (queue, thread) = threads::spawn_disk(log, &handle, &exit_sender).map_err(StartError::Thread)?;
         runner.disk = Some(queue);
         threads.push(thread);
     }
 
     // Spawning the tasks restores the client cache, which the first DNS query needs.
     let mut tasks = JoinSet::new();
-    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &ending_sender);
+    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &exit_sender);
 
     listeners::serve(&mut tasks, sockets, &reloadable, &gossip_responses).map_err(StartError::Socket)?;
     grpc.serve(&mut tasks, &dispatcher, &tls, &reloadable.dns);
@@ -135,7 +135,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     threads.push(threads::spawn_state_machine(agent, runner).map_err(StartError::Thread)?);
     tasks.spawn(liveness::notify_watchdog(Arc::clone(&handle)));
     let NodeIdentity { node_id, data_dir, .. } = identity;
-    Ok(RunningAgent { node_id, handle, endings, reloads, live: reloadable, tasks, threads, data_dir })
+    Ok(RunningAgent { node_id, handle, endings: exit_receiver, reloads, live: reloadable, tasks, threads, data_dir })
 }
 
 /// The state of the request path, with real clients for the services outside the cluster.

@@ -5,7 +5,7 @@ use super::identity::NodeIdentity;
 use super::storage::RecoveredState;
 use crate::os::clock;
 use crate::serve::wan::WanListener;
-use crate::settings::owned_settings;
+use crate::settings::registry_settings;
 use crate::storage::peers::Peers;
 use crate::storage::{datadir, wan_peers};
 use lictor_base::rng::Rng;
@@ -39,7 +39,7 @@ impl StateMachineBuilder<'_> {
     pub(super) fn build(mut self, recovered: RecoveredState) -> Result<StateMachine, StartError> {
         let RecoveredState { role, registrations } = recovered;
         let now = clock::now();
-        let settings = owned_settings(self.config, self.identity.node_id);
+        let settings = registry_settings(self.config, self.identity.node_id);
         let proxy_ports = Some(self.options.proxy_ports().clone());
         let owned = LocalRegistry::start_with(settings, proxy_ports, registrations, self.rng.split(), now);
         let gossip = self.lan_pool(role.as_ref(), now)?;

@@ -35,7 +35,7 @@ pub(super) struct RecoveredState {
 
 /// A server's log store, for the disk thread.
 pub(super) struct ServerLog {
-    pub(super) store: Box<dyn store::Storage>,
+    pub(super) storage: Box<dyn store::Storage>,
     pub(super) reopen: Reopen,
 }
 
@@ -80,11 +80,11 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
         History::None
     };
     let now = clock::now();
-    let mut role = Role::start(role_config(config, identity.node_id), &log.found, log.store, rng, now)?;
+    let mut role = Role::start(role_config(config, identity.node_id), &log.recovered, log.snapshot, rng, now)?;
     role.set_integrity(log.integrity, now);
     role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
     role.set_history(history);
 
-    let reopen = log_store::reopening(data_dir, identity.node_id, role.tags().engine);
-    Ok((role, ServerLog { store: log.storage, reopen }))
+    let reopen = log_store::reopener(data_dir, identity.node_id, role.tags().engine);
+    Ok((role, ServerLog { storage: log.storage, reopen }))
 }

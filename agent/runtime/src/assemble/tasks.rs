@@ -26,7 +26,7 @@ pub(super) fn spawn(
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
     peers: &Peers,
-    endings: &UnboundedSender<ExitReason>,
+    exit_sender: &UnboundedSender<ExitReason>,
 ) {
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
@@ -38,11 +38,11 @@ pub(super) fn spawn(
         match task {
             Task::Join => {
                 let addresses = peers.addresses.clone();
-                let endings = endings.clone();
+                let exit_sender = exit_sender.clone();
                 tasks.spawn(async move {
                     // It returns only when the agent must give up.
                     let reason = join::run(&*host, addresses, service_manager::ready).await;
-                    let _ = endings.send(ExitReason::Fatal(reason));
+                    let _ = exit_sender.send(ExitReason::Fatal(reason));
                 })
             }
             Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),
@@ -64,7 +64,7 @@ pub(super) fn spawn(
             Task::Ca => {
                 let parameters =
                     ca::RootParameters { trust_domain: config.trust_domain, signing: config.signing.clone() };
-                tasks.spawn(ca::keep_with(host, parameters, mesh.ca.clone()))
+                tasks.spawn(ca::maintain(host, parameters, mesh.ca.clone()))
             }
             Task::MeshBootstrap => {
                 let entries = mesh.entries.clone();

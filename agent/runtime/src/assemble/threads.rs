@@ -30,11 +30,11 @@ pub(super) fn spawn_state_machine(agent: Agent, runner: EffectRunner) -> io::Res
 pub(super) fn spawn_disk(
     log: ServerLog,
     handle: &Arc<Handle>,
-    endings: &UnboundedSender<ExitReason>,
+    exit_sender: &UnboundedSender<ExitReason>,
 ) -> io::Result<(Sender<Job>, JoinHandle<()>)> {
-    let endings = endings.clone();
-    disk::start(log.store, log.reopen, Arc::clone(handle), move |problem| {
-        let _ = endings.send(ExitReason::Fatal(problem));
+    let exit_sender = exit_sender.clone();
+    disk::start(log.storage, log.reopen, Arc::clone(handle), move |problem| {
+        let _ = exit_sender.send(ExitReason::Fatal(problem));
     })
 }
 

@@ -22,15 +22,15 @@ pub struct RootParameters {
 }
 
 /// Creates a root whenever this server leads and there is none. Runs for ever.
-pub async fn keep(dispatcher: Arc<Dispatcher>, founding: RootParameters) {
-    keep_with(dispatcher, founding, None).await;
+pub async fn keep(dispatcher: Arc<Dispatcher>, parameters: RootParameters) {
+    maintain(dispatcher, parameters, None).await;
 }
 
 /// As [`keep`], with the root that `connect.ca_config` asks for.
-pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: RootParameters, settings: Option<CaSettings>) {
-    let plain = CaSettings { signing: founding.signing, ..CaSettings::default() };
+pub(crate) async fn maintain(dispatcher: Arc<Dispatcher>, parameters: RootParameters, settings: Option<CaSettings>) {
+    let plain = CaSettings { signing: parameters.signing, ..CaSettings::default() };
     let generate = || {
-        let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
+        let trust_domain = parameters.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
         blocking(|| {
             rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), FIRST_SERIAL, clock::unix_ms() / 1000)
         })

@@ -54,11 +54,15 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
             save_changes(conditions, dir).await;
         }
     };
-    tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save, examine_packet_size(&dispatcher));
+    tokio::join!(
+        tasks::conditions::run(&*dispatcher, conditions, machine),
+        save,
+        detect_large_packet_loss(&dispatcher)
+    );
 }
 
 /// After a lost response, finds out whether only large ones are lost.
-async fn examine_packet_size(dispatcher: &Dispatcher) {
+async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
     let mut suspect = None;
     loop {
         if suspect.is_none() {

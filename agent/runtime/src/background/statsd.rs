@@ -155,16 +155,16 @@ fn durations(sample: &Sample) -> Vec<String> {
 }
 
 fn line<T>(name: &str, row: &Row<T>, tags: Option<&[String]>, value: &str) -> String {
-    let plain = |text: &str| text.replace([':', '|', '@', ' ', '\n', ','], "_");
-    let mut line = plain(name);
-    let Some(own) = tags else {
+    let sanitize = |text: &str| text.replace([':', '|', '@', ' ', '\n', ','], "_");
+    let mut line = sanitize(name);
+    let Some(configured_tags) = tags else {
         row.labels.iter().filter(|(_, label)| !label.is_empty()).for_each(|(_, label)| {
-            let _ = write!(line, ".{}", plain(label));
+            let _ = write!(line, ".{}", sanitize(label));
         });
         return format!("{line}:{value}");
     };
-    let labels = row.labels.iter().map(|(label, value)| format!("{label}:{}", plain(value)));
-    let tags: Vec<String> = labels.chain(own.iter().cloned()).collect();
+    let labels = row.labels.iter().map(|(label, value)| format!("{label}:{}", sanitize(value)));
+    let tags: Vec<String> = labels.chain(configured_tags.iter().cloned()).collect();
     if tags.is_empty() { format!("{line}:{value}") } else { format!("{line}:{value}|#{}", tags.join(",")) }
 }
 

@@ -18,16 +18,16 @@ const DRIFT_MAX_MS: u64 = 1000;
 pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
     let mut turn = Vec::new();
     let mut effects = Vec::new();
-    let mut open = true;
-    let mut known_date = clock::unix_ms_at_zero();
-    while open {
+    let mut is_open = true;
+    let mut reported_ms_at_zero = clock::unix_ms_at_zero();
+    while is_open {
         let timeout =
             agent.deadline().map_or(TURN_INTERVAL_MAX, |deadline| deadline.since(clock::now())).min(TURN_INTERVAL_MAX);
-        open = handle.mailbox.take(timeout, &mut turn);
+        is_open = handle.mailbox.take(timeout, &mut turn);
         let start = clock::now();
         let unix_ms_at_zero = clock::unix_ms_at_zero();
-        if unix_ms_at_zero.abs_diff(known_date) > DRIFT_MAX_MS {
-            known_date = unix_ms_at_zero;
+        if unix_ms_at_zero.abs_diff(reported_ms_at_zero) > DRIFT_MAX_MS {
+            reported_ms_at_zero = unix_ms_at_zero;
             agent.step(start, event::Event::Dated { unix_ms_at_zero }, &mut effects);
         }
         for event in turn.drain(..) {
@@ -35,7 +35,7 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
         }
         let now = clock::now();
         agent.finish(now, &mut effects);
-        let events = effects.len();
+        let effect_count = effects.len();
         for effect in effects.drain(..) {
             runner.carry_out(effect);
         }
@@ -43,7 +43,7 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
         handle.meter.counted(agent.counts());
         if took > SLOW_TURN {
             handle.meter.count(Metric::SlowTurn, 1);
-            tracing::debug!(?took, effects = events, "a slow turn");
+            tracing::debug!(?took, effects = effect_count, "a slow turn");
         }
     }
 }

@@ -129,8 +129,8 @@ impl EffectRunner {
                 self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
             }
             Effect::Wan(effect) => self.carry_out_wan(effect),
-            Effect::Exit(ending) => {
-                let _ = self.endings.send(ending);
+            Effect::Exit(reason) => {
+                let _ = self.endings.send(reason);
             }
         }
     }
@@ -214,8 +214,8 @@ impl EffectRunner {
 
     fn publish_local(&mut self, local: Arc<LocalView>) {
         let before = self.handle.local.load_full();
-        let other_members = !Arc::ptr_eq(&before.members, &local.members);
-        if other_members {
+        let members_changed = !Arc::ptr_eq(&before.members, &local.members);
+        if members_changed {
             self.persist_peers(&local);
         }
         if hub::is_news_of_own(&before, &local) {

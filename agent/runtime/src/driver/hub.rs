@@ -67,7 +67,7 @@ impl Hub {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let Some(waiter) = Waiter::of(read, id, clock::now()) else { return Err(Unheard::Full(Full)) };
         let (sender, found) = oneshot::channel();
-        let guard = Cancel { hub: self, id };
+        let guard = CancelOnDrop { hub: self, id };
         let _ = self.messages.send(Message::Wait(Waiter { deadline, ..waiter }, sender));
         self.thread.unpark();
         let found = found.await;
@@ -126,19 +126,19 @@ impl Workers {
 }
 
 /// Removes a waiting read when its caller goes away.
-struct Cancel<'a> {
+struct CancelOnDrop<'a> {
     hub: &'a Hub,
     id: WaitId,
 }
 
-impl Cancel<'_> {
+impl CancelOnDrop<'_> {
     /// The response has arrived: there is nothing to remove.
     fn disarm(mut self) {
         self.id = 0;
     }
 }
 
-impl Drop for Cancel<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if self.id == 0 {
             return;
@@ -234,11 +234,11 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
 
 fn count(meter: &Meter, counters: Counters) {
     let Counters { evaluations, encodes, answers } = counters;
-    for (event, times) in
+    for (metric, times) in
         [(Metric::HubEvaluation, evaluations), (Metric::HubEncode, encodes), (Metric::HubAnswer, answers)]
     {
         if times > 0 {
-            meter.count_each(event, times);
+            meter.count_each(metric, times);
         }
     }
 }

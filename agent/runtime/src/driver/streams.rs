@@ -45,9 +45,9 @@ impl WatchStreams {
             feed.resume(position, &subscription.watches).then_some(feed)
         });
         let feed = resumed.unwrap_or_else(|| Feed::new(stream, subscription));
-        let name = feed.stream();
+        let id = feed.stream();
         let slot = Arc::new(Mutex::new(Some(feed)));
-        inner.open.push((name, Arc::clone(&slot)));
+        inner.open.push((id, Arc::clone(&slot)));
         Ok(slot)
     }
 
@@ -72,6 +72,6 @@ impl Inner {
         if let Some(at) = self.resumable.iter().position(|feed| feed.stream() == stream) {
             return self.resumable.remove(at);
         }
-        self.open.iter().filter(|(name, _)| *name == stream).find_map(|(_, slot)| lock(slot).take())
+        self.open.iter().filter(|(id, _)| *id == stream).find_map(|(_, slot)| lock(slot).take())
     }
 }

@@ -100,7 +100,7 @@ impl Handle {
     /// Publishes a local view, unless readers have a newer one. Both the state machine's thread and the hub's call it, the latter
     /// before it responds from that view: the client's next read must not show an older one.
     pub fn show_local(&self, local: &Arc<LocalView>) {
-        self.local.rcu(|shown| Arc::clone(if shown.version < local.version { local } else { shown }));
+        self.local.rcu(|current| Arc::clone(if current.version < local.version { local } else { current }));
     }
 
     /// A new, unique ticket.
@@ -124,9 +124,9 @@ impl Handle {
         if self.mailbox.push(Lane::Calls, event(ticket)).is_err() {
             return Answer::Unserved(Unserved::Busy);
         }
-        let answered = tokio::time::timeout(time_until(deadline), answer).await;
+        let response = tokio::time::timeout(time_until(deadline), answer).await;
         drop(guard);
-        match answered {
+        match response {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Answer::Unknown,
         }
@@ -182,8 +182,8 @@ impl Handle {
     }
 
     /// Passes reloaded settings to the state machine.
-    pub async fn configure(&self, owned: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
-        self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
+    pub async fn configure(&self, settings: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
+        self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(settings), shown }).await
     }
 
     /// Joins through these addresses.

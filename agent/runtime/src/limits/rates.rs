@@ -39,7 +39,7 @@ pub struct RateLimiter {
     server: bool,
     reads: Schedule,
     writes: Schedule,
-    calls: Schedule,
+    forwarded: Schedule,
 }
 
 /// A request that is over a limit.
@@ -57,7 +57,7 @@ impl RateLimiter {
             server,
             reads: Schedule::default(),
             writes: Schedule::default(),
-            calls: Schedule::default(),
+            forwarded: Schedule::default(),
         }
     }
 
@@ -65,7 +65,7 @@ impl RateLimiter {
     pub fn set(&self, limits: RateLimits) {
         if **self.limits.load() != limits {
             self.limits.store(limits.into());
-            [&self.reads, &self.writes, &self.calls].iter().for_each(|schedule| schedule.free_at.store(0, Relaxed));
+            [&self.reads, &self.writes, &self.forwarded].iter().for_each(|schedule| schedule.free_at.store(0, Relaxed));
         }
     }
 
@@ -73,7 +73,7 @@ impl RateLimiter {
     pub fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
         let limits = self.limits.load();
         let (schedule, rate, limit, enforced) = match operation {
-            _ if !self.server => (&self.calls, limits.rpc, "limits.rpc_rate", true),
+            _ if !self.server => (&self.forwarded, limits.rpc, "limits.rpc_rate", true),
             _ if limits.enforcement == Enforcement::Disabled => return None,
             Operation::Read => (&self.reads, limits.read, "limits.request_limits.read_rate", false),
             Operation::Write | Operation::Repeatable => {

@@ -69,8 +69,8 @@ pub(super) async fn run(
     match exec(unfinished, host, container, args, output_max).await {
         Ok((code, output)) => Outcome::Exited { code, output },
         Err(error) => {
-            let place = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
-            failed(&format!("Docker at {place}"), "", &*error)
+            let location = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
+            failed(&format!("Docker at {location}"), "", &*error)
         }
     }
 }

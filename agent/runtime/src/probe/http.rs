@@ -39,7 +39,7 @@ const BODY_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read of a body.
 const BODY_MAX: usize = 1 << 20;
 /// Time before the check's own timeout at which the body is given up.
-const SPARE: Duration = Duration::from_millis(10);
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(10);
 
 /// An HTTP request to make.
 pub(super) struct HttpProbe<'a> {
@@ -77,8 +77,10 @@ enum Step {
 
 impl Execution<'_> {
     pub(super) async fn check_http(&self, probe: HttpProbe<'_>, limit: Duration) -> Outcome {
-        let mut what = name(&probe.method, &probe.url);
-        self.try_http(probe, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
+        let mut error_prefix = name(&probe.method, &probe.url);
+        self.try_http(probe, limit, &mut error_prefix)
+            .await
+            .unwrap_or_else(|error| failed(&error_prefix, ": connect", &*error))
     }
 
     /// Sends one request without a proxy, as most checks do. Building a reqwest client would cost more than the request.
@@ -89,7 +91,7 @@ impl Execution<'_> {
         mut headers: HeaderMap,
         probe: &HttpProbe<'_>,
         limit: Duration,
-        what: &mut String,
+        error_prefix: &mut String,
     ) -> Result<Step, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
@@ -109,7 +111,7 @@ impl Execution<'_> {
         }
         let connected = dial::any(&peers).await;
         if let (Err(_), Some(peer)) = (&connected, peers.first()) {
-            what.push_str(&format!(": dial tcp {peer}"));
+            error_prefix.push_str(&format!(": dial tcp {peer}"));
         }
         let stream = connected?;
         let target = if keeps_alive {
@@ -204,8 +206,13 @@ impl Execution<'_> {
         if self.monitor.is_some() || has_server_name { None } else { self.shared.proxies.of(url) }
     }
 
-    /// Follows redirects to the final response. If connecting fails, `what` gets the address.
-    async fn try_http(&self, mut probe: HttpProbe<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
+    /// Follows redirects to the final response. If connecting fails, `error_prefix` gets the address.
+    async fn try_http(
+        &self,
+        mut probe: HttpProbe<'_>,
+        limit: Duration,
+        error_prefix: &mut String,
+    ) -> Result<Outcome, Failure> {
         let mut url = Url::parse(&with_host(&probe.url))?;
         let mut method = Method::from_bytes(probe.method.as_bytes())?;
         let mut headers = headers(&probe.headers)?;
@@ -225,7 +232,9 @@ impl Execution<'_> {
                 Some(proxy) => {
                     Box::pin(self.request_through(proxy, &url, method.clone(), headers.clone(), &probe, limit)).await?
                 }
-                None => self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, what).await?,
+                None => {
+                    self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, error_prefix).await?
+                }
             };
             match step {
                 Step::Done(outcome) => return Ok(outcome),
@@ -238,7 +247,7 @@ impl Execution<'_> {
                             headers.remove(name);
                         }
                     }
-                    follow(&mut url, to, &mut headers);
+                    apply_redirect(&mut url, to, &mut headers);
                 }
             }
         }
@@ -246,7 +255,7 @@ impl Execution<'_> {
     }
 }
 
-fn follow(url: &mut Url, next: Url, headers: &mut HeaderMap) {
+fn apply_redirect(url: &mut Url, next: Url, headers: &mut HeaderMap) {
     if authority(&next) != authority(url) || (url.scheme(), next.scheme()) == ("https", "http") {
         // These are meant for the first host alone, and must not lose the protection of TLS.
         for name in [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE, HOST] {
@@ -288,7 +297,7 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
             }
         }
     };
-    let left = probe.until.since(clock::now()).saturating_sub(SPARE);
+    let left = probe.until.since(clock::now()).saturating_sub(TIMEOUT_MARGIN);
     let _whole = timeout(if pattern.is_some() { left } else { left.min(BODY_TIME) }, rest).await;
     if let Some(pattern) = pattern.filter(|pattern| !pattern.matches(&start)) {
         let url = lictor_base::redact::url(&probe.url);
@@ -322,9 +331,9 @@ pub(super) fn name(method: &str, url: &str) -> String {
 }
 
 /// The check's own headers, with Consul's defaults.
-fn headers(given: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
+fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
-    for (name, values) in given {
+    for (name, values) in configured {
         let key = HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
         for value in values {
             let value = HeaderValue::from_str(value).map_err(|error| format!("header {name:?}: {error}"))?;

@@ -40,7 +40,7 @@ impl Execution<'_> {
     pub(super) async fn ping_http2(&self, address: &str, tls: Option<&TlsOptions>, limit: Duration) -> Outcome {
         let stream = match self.dial(address, tls, &["h2"], limit).await {
             Ok(stream) => stream,
-            Err(Outcome::Failed(why)) => return Outcome::Failed(format!("Failed to dial to {address}: {why}")),
+            Err(Outcome::Failed(reason)) => return Outcome::Failed(format!("Failed to dial to {address}: {reason}")),
             Err(other) => return other,
         };
         let ping = async {
@@ -127,8 +127,8 @@ pub(super) fn parse_health(headers: &HeaderMap, message: &[u8], trailers: &Heade
     let code = text("grpc-status");
     if code.as_deref() != Some("0") {
         let name = code.and_then(|code| CODES.get(code.parse::<usize>().ok()?)).copied().unwrap_or("Unknown");
-        let why = text("grpc-message").unwrap_or_default();
-        return Outcome::Failed(format!("rpc error: code = {name} desc = {why}"));
+        let reason = text("grpc-message").unwrap_or_default();
+        return Outcome::Failed(format!("rpc error: code = {name} desc = {reason}"));
     }
     // After the five bytes of gRPC comes field 1, the state; its default is not sent.
     let state = match message.get(5..) {

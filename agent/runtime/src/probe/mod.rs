@@ -57,7 +57,7 @@ pub struct Prober(Arc<Shared>);
 struct Shared {
     proxies: Arc<Proxies>,
     /// The limits of open files for started programs, if they differ from the agent's.
-    programs: Option<OpenFiles>,
+    original_limits: Option<OpenFiles>,
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
@@ -70,11 +70,11 @@ struct Shared {
 }
 
 impl Prober {
-    pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
+    pub fn new(original_limits: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
         let files = open_files::limit().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
         Self(Arc::new(Shared {
             proxies: Arc::new(Proxies::of_environment()),
-            programs,
+            original_limits,
             agent_tls,
             running: Mutex::default(),
             sessions: Pool::new(pool::CAPACITY_MAX),
@@ -207,23 +207,28 @@ impl Execution<'_> {
                 Outcome::Forbidden(Unsupported::Kind.to_string())
             }
             Probe::Script { args, timeout, output_max } => {
-                Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.programs)).await
+                Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.original_limits)).await
             }
             Probe::Tcp { address, tls, timeout } => {
                 let on_timeout = timed_out(&format!("dial tcp {address}"), timeout);
-                within(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
+                run_with_timeout(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
             }
             Probe::Ping { host, timeout } => {
-                within(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
+                run_with_timeout(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }
             Probe::Grpc { address, service, tls, timeout } => {
                 let on_timeout = timed_out(&format!("gRPC check {address}"), timeout);
-                within(timeout, on_timeout, stopped, self.check_grpc(&address, &service, tls.as_ref(), timeout / 2))
-                    .await
+                run_with_timeout(
+                    timeout,
+                    on_timeout,
+                    stopped,
+                    self.check_grpc(&address, &service, tls.as_ref(), timeout / 2),
+                )
+                .await
             }
             Probe::Docker { container, args, timeout, output_max } => {
                 let on_timeout = Outcome::TimedOut { output: CapturedOutput::default() };
-                within(
+                run_with_timeout(
                     timeout,
                     on_timeout,
                     stopped,
@@ -233,14 +238,15 @@ impl Execution<'_> {
             }
             Probe::H2ping { address, tls, timeout } => {
                 let on_timeout = timed_out("HTTP2 ping failed", timeout);
-                within(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
+                run_with_timeout(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2))
+                    .await
             }
             // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
             Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
-                within(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
+                run_with_timeout(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
             }
             Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
                 let what = http::name(&method, &url);
@@ -256,7 +262,7 @@ impl Execution<'_> {
                     until,
                     pattern: self.pattern.as_ref(),
                 };
-                within(timeout, timed_out(&what, timeout), stopped, self.check_http(check, timeout / 2)).await
+                run_with_timeout(timeout, timed_out(&what, timeout), stopped, self.check_http(check, timeout / 2)).await
             }
         }
     }
@@ -286,8 +292,10 @@ impl Execution<'_> {
 /// The outcome of a probe that failed before there was a response, in Go's words. Only the innermost cause is shown.
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
-    if let Some(os_error) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
-        return Outcome::Forbidden(os_error.to_string());
+    if let Some(not_allowed) =
+        error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>())
+    {
+        return Outcome::Forbidden(not_allowed.to_string());
     }
     if let Some(lack) = exhaustion::of(error) {
         return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
@@ -315,7 +323,7 @@ fn timed_out(what: &str, limit: Duration) -> Outcome {
 }
 
 /// The outcome of `check`, or `on_timeout` when it takes too long.
-fn within(
+fn run_with_timeout(
     limit: Duration,
     on_timeout: Outcome,
     stopped: oneshot::Receiver<()>,

@@ -19,10 +19,10 @@ enum Exception {
     All,
     Network(IpNet),
     Address(IpAddr, Option<u16>),
-    /// With its leading dot. `itself`: the entry matches the domain too, not only its subdomains.
+    /// With its leading dot. `matches_apex`: the entry matches the domain too, not only its subdomains.
     Domain {
         suffix: String,
-        itself: bool,
+        matches_apex: bool,
         port: Option<u16>,
     },
 }
@@ -51,8 +51,8 @@ impl Proxies {
         let host = url.host_str()?.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.');
         let address = host.parse::<IpAddr>().ok();
         let port = url.port_or_known_default();
-        let here = host == "localhost" || address.is_some_and(|address| address.is_loopback());
-        let direct = here || self.exceptions.iter().any(|exception| exception.covers(host, address, port));
+        let is_loopback = host == "localhost" || address.is_some_and(|address| address.is_loopback());
+        let direct = is_loopback || self.exceptions.iter().any(|exception| exception.covers(host, address, port));
         proxy.clone().filter(|_| !direct)
     }
 }
@@ -82,19 +82,21 @@ impl Exception {
             return Some(Self::Address(address, port));
         }
         let domain = host.strip_prefix('*').filter(|rest| rest.starts_with('.')).unwrap_or(&host);
-        let itself = !domain.starts_with('.');
-        let suffix = if itself { format!(".{domain}") } else { domain.to_owned() };
-        (suffix.len() > 1).then_some(Self::Domain { suffix, itself, port })
+        let matches_apex = !domain.starts_with('.');
+        let suffix = if matches_apex { format!(".{domain}") } else { domain.to_owned() };
+        (suffix.len() > 1).then_some(Self::Domain { suffix, matches_apex, port })
     }
 
     fn covers(&self, host: &str, address: Option<IpAddr>, port: Option<u16>) -> bool {
-        let same = |own: &Option<u16>| own.is_none() || *own == port;
+        let port_matches = |own: &Option<u16>| own.is_none() || *own == port;
         match self {
             Self::All => true,
             Self::Network(network) => address.is_some_and(|address| network.contains(&address)),
-            Self::Address(own, at) => address == Some(*own) && same(at),
-            Self::Domain { suffix, itself, port: at } => {
-                address.is_none() && same(at) && (host.ends_with(suffix) || *itself && *host == suffix[1..])
+            Self::Address(own, at) => address == Some(*own) && port_matches(at),
+            Self::Domain { suffix, matches_apex, port: at } => {
+                address.is_none()
+                    && port_matches(at)
+                    && (host.ends_with(suffix) || *matches_apex && *host == suffix[1..])
             }
         }
     }

@@ -21,11 +21,11 @@ pub(super) async fn run(
     limit: Duration,
     output_max: usize,
     stopped: oneshot::Receiver<()>,
-    files: Option<OpenFiles>,
+    original_limits: Option<OpenFiles>,
 ) -> Outcome {
     let Some((program, rest)) = args.split_first() else { return Outcome::Failed("no program is named".to_owned()) };
     let not_started = |error: std::io::Error| failed(&format!("fork/exec {program}"), "", &error);
-    let (child, group, output, error_pipe) = match spawn(program, rest, files) {
+    let (child, group, output, error_pipe) = match spawn(program, rest, original_limits) {
         Ok(started) => started,
         Err(error) => return not_started(error),
     };
@@ -37,9 +37,11 @@ pub(super) async fn run(
 type Started = (tokio::process::Child, Group, OutputPipe, Option<ExecErrorPipe>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
-fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
-    let (command, error_pipe) = match files {
-        Some(files) => files.start(program, args).map(|(command, error_pipe)| (command, Some(error_pipe)))?,
+fn spawn(program: &str, args: &[String], original_limits: Option<OpenFiles>) -> std::io::Result<Started> {
+    let (command, error_pipe) = match original_limits {
+        Some(original_limits) => {
+            original_limits.start(program, args).map(|(command, error_pipe)| (command, Some(error_pipe)))?
+        }
         None => {
             let mut command = std::process::Command::new(program);
             command.args(args).stdin(Stdio::null());
@@ -55,7 +57,7 @@ fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::R
 /// How a program ended.
 enum End {
     Exited(Option<i32>),
-    Late,
+    TimedOut,
     Stopped,
 }
 
@@ -80,7 +82,7 @@ async fn supervise(
                 Ok(size) => tail.push(&buffer[..size]),
             },
             status = child.wait() => break End::Exited(status.ok().and_then(|status| status.code())),
-            () = &mut deadline => break End::Late,
+            () = &mut deadline => break End::TimedOut,
             call = &mut stopped, if stoppable => match call {
                 Ok(()) => break End::Stopped,
                 Err(_) => stoppable = false,
@@ -105,7 +107,7 @@ async fn supervise(
     let output: CapturedOutput = tail.finish();
     match end {
         End::Exited(code) => Outcome::Exited { code, output },
-        End::Late => Outcome::TimedOut { output },
+        End::TimedOut => Outcome::TimedOut { output },
         End::Stopped => Outcome::Stopped,
     }
 }

@@ -41,8 +41,8 @@ impl Execution<'_> {
     pub(super) fn allowed(&self, mut peers: Vec<SocketAddr>, has_port: bool) -> io::Result<Vec<SocketAddr>> {
         let Some((monitor, first)) = self.monitor.zip(peers.iter().min().copied()) else { return Ok(peers) };
         peers.retain(|peer| monitor.allows(peer.ip(), has_port.then(|| peer.port())));
-        let os_error = || NotAllowed(if has_port { first.to_string() } else { first.ip().to_string() });
-        if peers.is_empty() { Err(io::Error::other(os_error())) } else { Ok(peers) }
+        let not_allowed = || NotAllowed(if has_port { first.to_string() } else { first.ip().to_string() });
+        if peers.is_empty() { Err(io::Error::other(not_allowed())) } else { Ok(peers) }
     }
 
     /// Connects to `host:port` or a unix socket, and offers `protocols` over TLS. An error is the outcome of the check.

@@ -43,7 +43,7 @@ pub trait ConfigSource: Send {
     ///
     /// # Errors
     /// If the combined configuration is not valid.
-    fn complete(&mut self, given: String) -> Result<Resolved, String>;
+    fn complete(&mut self, settings: String) -> Result<Resolved, String>;
 
     /// The configuration with the address that the machine has now, before the start. `None` if a setting names the address.
     #[doc(hidden)]
@@ -133,7 +133,7 @@ impl Reloadable {
     async fn apply(&self, config: &Resolved, options: &Options) -> Result<(), ApplyError> {
         let handle = &self.dispatcher.handle;
         let facts = &handle.facts;
-        let owned = settings::owned_settings(config, facts.node_id);
+        let registry = settings::registry_settings(config, facts.node_id);
         self.tls.reload(&config.tls)?;
         grpc::configure_tls(&facts.config, options.grpc(), &self.tls);
         claims::configure(handle, &config.tls, &self.tls)?;
@@ -148,7 +148,7 @@ impl Reloadable {
         self.apply_metric_filters(&config.telemetry);
         (self.log_level)(config.log.level);
         self.dispatcher.configure_tokens(config.acl.tokens.clone(), clock::now() + TIMEOUT).await;
-        match handle.configure(owned, Arc::clone(&config.debug), clock::now() + TIMEOUT).await {
+        match handle.configure(registry, Arc::clone(&config.debug), clock::now() + TIMEOUT).await {
             Answer::Done => Ok(()),
             _ => Err(ApplyError::Busy("the definitions of services and checks")),
         }
@@ -191,13 +191,13 @@ fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Sett
 
 /// Each configuration file with its time and size, from which a change is noticed.
 pub fn fingerprint(paths: &[PathBuf]) -> Vec<(PathBuf, Option<SystemTime>, u64)> {
-    let within = |path: &PathBuf| match std::fs::read_dir(path) {
+    let entries_of = |path: &PathBuf| match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
         Err(_) => vec![path.clone()],
     };
     let mut files: Vec<_> = paths
         .iter()
-        .flat_map(within)
+        .flat_map(entries_of)
         .map(|path| match std::fs::metadata(&path) {
             Ok(found) => (path, found.modified().ok(), found.len()),
             Err(_) => (path, None, 0),

@@ -52,8 +52,8 @@ impl Reloader {
             || self.retry_at.is_some_and(|at| at <= clock::now())
     }
 
-    pub(crate) async fn reload(&mut self, live: &Reloadable) -> Reloaded {
-        let reloaded = live.reload(self).await;
+    pub(crate) async fn reload(&mut self, reloadable: &Reloadable) -> Reloaded {
+        let reloaded = reloadable.reload(self).await;
         // A failed reload applies nothing.
         if !reloaded.applied.is_empty() {
             self.in_use.clone_from(&self.digests);
@@ -81,8 +81,8 @@ impl ConfigSource for Reloader {
         Ok((config, reloaded))
     }
 
-    fn complete(&mut self, given: String) -> Result<Resolved, String> {
-        self.sources.complete(given)
+    fn complete(&mut self, settings: String) -> Result<Resolved, String> {
+        self.sources.complete(settings)
     }
 
     fn options(&self, config: &Resolved) -> Options {

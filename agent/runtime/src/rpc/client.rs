@@ -80,7 +80,7 @@ pub struct Client {
     pub(crate) state: OnceLock<Arc<State>>,
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
     pub(super) streams: AtomicU64,
-    from: OnceLock<EngineId>,
+    engine_id: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
     pub hello_failed: Notify,
 }
@@ -99,7 +99,7 @@ impl Client {
             state: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
-            from: OnceLock::new(),
+            engine_id: OnceLock::new(),
             hello_failed: Notify::new(),
         }
     }
@@ -131,13 +131,13 @@ impl Client {
     }
 
     /// Sets the engine that sends this agent's messages.
-    pub fn sign(&self, from: EngineId) {
-        let _ = self.from.set(from);
+    pub fn sign(&self, engine_id: EngineId) {
+        let _ = self.engine_id.set(engine_id);
     }
 
     /// The engine of this server.
     pub fn engine(&self) -> Option<EngineId> {
-        self.from.get().copied()
+        self.engine_id.get().copied()
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {

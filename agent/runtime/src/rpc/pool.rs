@@ -64,12 +64,12 @@ impl ConnectionPool {
     pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
         let mut pool = lock(&self.0);
         let has_capacity = |pooled: &&PooledConnection| is_usable(pooled) && Arc::strong_count(pooled) <= CALLS_MAX;
-        if let Some(own) = pool.get_mut(&(to, class)) {
+        if let Some(connections) = pool.get_mut(&(to, class)) {
             // Additional connections are closed when they have no calls left.
-            while own.len() > 1 && own.last().is_some_and(|last| Arc::strong_count(last) == 1) {
-                own.pop();
+            while connections.len() > 1 && connections.last().is_some_and(|last| Arc::strong_count(last) == 1) {
+                connections.pop();
             }
-            if let Some(pooled) = own.iter().find(has_capacity) {
+            if let Some(pooled) = connections.iter().find(has_capacity) {
                 return Arc::clone(pooled);
             }
         }

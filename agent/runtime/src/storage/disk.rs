@@ -32,13 +32,13 @@ pub fn start(
     storage: Box<dyn Storage>,
     reopen: Reopen,
     handle: Arc<Handle>,
-    fatal: impl Fn(String) + Send + 'static,
+    on_fatal: impl Fn(String) + Send + 'static,
 ) -> std::io::Result<(Sender<Job>, std::thread::JoinHandle<()>)> {
     let (sender, jobs) = channel();
-    let disk = Disk { storage: Some(storage), reopen, handle, compacting: None };
+    let disk = Disk { storage: Some(storage), reopen, handle, compaction_start: None };
     let thread = std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
         if let Err(error) = disk.run(&jobs) {
-            fatal(error.to_string());
+            on_fatal(error.to_string());
         }
     })?;
     Ok((sender, thread))
@@ -50,20 +50,21 @@ struct Disk {
     reopen: Reopen,
     handle: Arc<Handle>,
     /// When the current compaction began.
-    compacting: Option<Instant>,
+    compaction_start: Option<Instant>,
 }
 
 impl Disk {
     fn run(mut self, jobs: &Receiver<Job>) -> Result<(), WriteError> {
-        let mut busy = true;
+        let mut has_maintenance = true;
         loop {
-            let first = if busy { jobs.try_recv() } else { jobs.recv().map_err(|_gone| TryRecvError::Disconnected) };
+            let first =
+                if has_maintenance { jobs.try_recv() } else { jobs.recv().map_err(|_gone| TryRecvError::Disconnected) };
             match first {
                 Ok(first) => self.write_batch(first, jobs)?,
                 Err(TryRecvError::Empty) => {}
                 Err(TryRecvError::Disconnected) => return Ok(()),
             }
-            busy = self.maintain()?;
+            has_maintenance = self.maintain()?;
         }
     }
 
@@ -72,11 +73,11 @@ impl Disk {
     fn maintain(&mut self) -> Result<bool, WriteError> {
         match self.storage.as_mut().map(|storage| storage.go_on()) {
             Some(Ok(true)) => {
-                self.compacting.get_or_insert_with(clock::now);
+                self.compaction_start.get_or_insert_with(clock::now);
                 Ok(true)
             }
             Some(Ok(false)) => {
-                if let Some(start) = self.compacting.take() {
+                if let Some(start) = self.compaction_start.take() {
                     let took = clock::now().since(start);
                     self.handle.meter.took(Metric::Compaction, took);
                     tracing::info!("compacted the log in {took:.1?}");

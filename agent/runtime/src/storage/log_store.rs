@@ -34,38 +34,38 @@ pub(crate) enum LogStoreError {
 /// A log store, and what it held.
 pub(crate) struct OpenLog {
     pub(crate) storage: Box<dyn Storage>,
-    pub(crate) found: Recovered,
+    pub(crate) recovered: Recovered,
     /// The catalog at the snapshot.
-    pub(crate) store: Store,
+    pub(crate) snapshot: Store,
     pub(crate) integrity: Integrity,
     /// The remains of an earlier log are beside it.
     pub(crate) has_orphans: bool,
 }
 
-/// Opens the log store, or an empty one in memory for `-dev`. `joins`: other servers may be able to replace a lost log.
-pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, joins: bool) -> Result<OpenLog, LogStoreError> {
-    let fresh = fresh_engine()?;
+/// Opens the log store, or an empty one in memory for `-dev`. `can_join`: other servers may be able to replace a lost log.
+pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, can_join: bool) -> Result<OpenLog, LogStoreError> {
+    let fresh = new_engine_id()?;
     let log = match data_dir {
         None => OpenLog {
             storage: Box::new(Volatile),
-            found: Volatile::recovered(fresh),
-            store: Store::default(),
+            recovered: Volatile::recovered(fresh),
+            snapshot: Store::default(),
             integrity: Integrity::Intact,
             has_orphans: false,
         },
         Some(dir) => {
             let path = dir.log_store();
-            let (log, found) = open_store(&path, StoreIdentity { fresh, node }, joins)?;
-            let store = recover_state(&log, &path)?;
-            if found.log.is_empty() && store.index().0 == 0 {
+            let (log, recovered) = open_store(&path, StoreIdentity { fresh, node }, can_join)?;
+            let snapshot = recover_state(&log, &path)?;
+            if recovered.log.is_empty() && snapshot.index().0 == 0 {
                 super::takeover::warn_of_server_log(dir.path());
             }
             let has_orphans = has_orphans(&path).map_err(|cause| unreadable(&path, cause))?;
-            OpenLog { integrity: log.integrity(), storage: Box::new(log), found, store, has_orphans }
+            OpenLog { integrity: log.integrity(), storage: Box::new(log), recovered, snapshot, has_orphans }
         }
     };
-    let OpenLog { found, store, .. } = &log;
-    tracing::info!(engine = %found.engine, entries = found.log.len(), index = %store.index(), server = true, "log opened");
+    let OpenLog { recovered, snapshot, .. } = &log;
+    tracing::info!(engine = %recovered.engine, entries = recovered.log.len(), index = %snapshot.index(), server = true, "log opened");
     Ok(log)
 }
 
@@ -78,18 +78,18 @@ fn unreadable(path: &Path, cause: io::Error) -> OpenError {
     OpenError::Io { path: DisplayPath(path.to_owned()), cause }
 }
 
-fn fresh_engine() -> Result<EngineId, LogStoreError> {
+fn new_engine_id() -> Result<EngineId, LogStoreError> {
     let bytes = datadir::random().map_err(LogStoreError::Random)?;
     // Zero stands for no engine.
     Ok(EngineId(u64::from_le_bytes(bytes).max(1)))
 }
 
-fn open_store(path: &Path, identity: StoreIdentity, joins: bool) -> Result<(LogStore, Recovered), OpenError> {
+fn open_store(path: &Path, identity: StoreIdentity, can_join: bool) -> Result<(LogStore, Recovered), OpenError> {
     if !datadir::has_content(path) {
-        set_remains_aside(path, joins)?;
+        set_remains_aside(path, can_join)?;
         datadir::create_database(path, |file, path| LogStore::open(file, path, identity, STORE_CACHE))?;
     }
-    let (log, found) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    let (log, recovered) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
     if log.integrity() == Integrity::Shortened {
         tracing::error!("the end of the log is missing; it is copied from the other servers. Check the disk");
     } else if log.discarded_bytes() > 0 {
@@ -98,17 +98,17 @@ fn open_store(path: &Path, identity: StoreIdentity, joins: bool) -> Result<(LogS
             "discarded an incomplete write at the end of the log, which is expected after a crash or a full disk"
         );
     }
-    Ok((log, found))
+    Ok((log, recovered))
 }
 
 /// Renames what is left of a store whose database is missing or empty.
-fn set_remains_aside(database: &Path, joins: bool) -> Result<(), OpenError> {
+fn set_remains_aside(database: &Path, can_join: bool) -> Result<(), OpenError> {
     let segments = FileDirectory::beside(database);
     let exists = database.symlink_metadata().is_ok();
     if !exists && segments.list().map_err(|cause| unreadable(database, cause))?.is_empty() {
         return Ok(());
     }
-    if !joins {
+    if !can_join {
         return Err(OpenError::Damaged {
             path: DisplayPath(database.to_owned()),
             what: "it is missing or empty".to_owned(),
@@ -143,7 +143,7 @@ fn recover_state(log: &LogStore, path: &Path) -> Result<Store, LogStoreError> {
 
 /// Reopens the log that this agent writes. It is never created anew: an empty log would have forgotten votes and
 /// entries that other servers rely on.
-pub(crate) fn reopening(data_dir: Option<&DataDir>, node: Uuid, engine: EngineId) -> Reopen {
+pub(crate) fn reopener(data_dir: Option<&DataDir>, node: Uuid, engine: EngineId) -> Reopen {
     let path = data_dir.map(DataDir::log_store);
     Box::new(move || match &path {
         Some(path) => Ok(Box::new(reopen(path, node, engine).map_err(|error| error.to_string())?)),
@@ -156,9 +156,9 @@ fn reopen(path: &Path, node: Uuid, engine: EngineId) -> Result<LogStore, LogStor
     if !datadir::has_content(path) {
         return Err(gone());
     }
-    let identity = StoreIdentity { fresh: fresh_engine()?, node };
-    let (log, found) = reopen_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
-    if found.engine == engine { Ok(log) } else { Err(gone()) }
+    let identity = StoreIdentity { fresh: new_engine_id()?, node };
+    let (log, recovered) = reopen_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    if recovered.engine == engine { Ok(log) } else { Err(gone()) }
 }
 
 #[cfg(test)]

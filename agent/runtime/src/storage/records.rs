@@ -54,8 +54,8 @@ pub struct Records {
 impl Records {
     /// Opens the file, or creates it, and reads all records.
     pub fn open(path: PathBuf) -> Result<(Self, StoredRecords), RecordsError> {
-        let copied = read_copy(&path);
-        if path.exists() && !has_content(&path) && copied != Some(0) {
+        let copied_commits = read_copy(&path);
+        if path.exists() && !has_content(&path) && copied_commits != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
         if !has_content(&path) {
@@ -64,7 +64,7 @@ impl Records {
         let open = open(&path)?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         let commits = read_commits(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
-        if copied > Some(commits) {
+        if copied_commits > Some(commits) {
             tracing::warn!(
                 "{}: the last changes are lost, since the file was removed, damaged or replaced; check the disk, and repeat the last \
                  registrations and deregistrations",
@@ -84,26 +84,28 @@ impl Records {
     /// # Errors
     /// The cause and the remedy, for the waiting clients.
     pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w Write>) -> Result<(), String> {
-        if let Some(why) = &self.failure {
-            return Err(why.clone());
+        if let Some(reason) = &self.failure {
+            return Err(reason.clone());
         }
-        let (database, witness) = match self.open.take() {
+        let (database, failures) = match self.open.take() {
             Some(open) => open,
             None => open(&self.path).map_err(|error| error.to_string())?,
         };
-        let Err(refused) = transact(&database, writes, self.commits + 1) else {
+        let Err(error) = transact(&database, writes, self.commits + 1) else {
             self.commits += 1;
             write_copy(&self.path, self.commits);
-            self.open = Some((database, witness));
+            self.open = Some((database, failures));
             return Ok(());
         };
-        match witness.first() {
+        match failures.first() {
             Some(failure) if failure.is_full() => Err(format!("{}: {}", self.path.display(), failure.cause())),
             failure => {
-                let what = failure
-                    .map_or_else(|| refused.to_string(), |seen| format!("{} failed: {}", seen.call(), seen.cause()));
-                let why = format!("{}: {what}; check the disk, then restart the agent", self.path.display());
-                Err(self.failure.insert(why).clone())
+                let what = failure.map_or_else(
+                    || error.to_string(),
+                    |failure| format!("{} failed: {}", failure.call(), failure.cause()),
+                );
+                let reason = format!("{}: {what}; check the disk, then restart the agent", self.path.display());
+                Err(self.failure.insert(reason).clone())
             }
         }
     }
@@ -235,8 +237,8 @@ mod tests {
         bytes[at] ^= 1;
         for bytes in [&bytes[..], &bytes[..at]] {
             fs::write(&scratch.0, bytes).unwrap();
-            let refused = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
-            assert!(refused.contains("damaged") && refused.contains("move the file away"), "{refused}");
+            let error = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
+            assert!(error.contains("damaged") && error.contains("move the file away"), "{error}");
             assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
         }
     }

@@ -46,13 +46,13 @@ impl PendingWrites {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Mutex<PendingWrites>,
-    filled: Condvar,
+    not_empty: Condvar,
 }
 
 impl Queue {
     fn put(&self, change: impl FnOnce(&mut PendingWrites)) {
         change(&mut lock(&self.waiting));
-        self.filled.notify_one();
+        self.not_empty.notify_one();
     }
 
     /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
@@ -60,7 +60,7 @@ impl Queue {
         let limit = deadline.map_or(Duration::MAX, time_until);
         let waiting = lock(&self.waiting);
         let (mut waiting, _) = self
-            .filled
+            .not_empty
             .wait_timeout_while(waiting, limit, |waiting| waiting.is_empty() && !waiting.closed)
             .unwrap_or_else(PoisonError::into_inner);
         let taken = PendingWrites { closed: waiting.closed, ..std::mem::take(&mut *waiting) };

@@ -40,10 +40,10 @@ impl Clients {
     /// Ends an interval.
     pub fn turn(&self) {
         let mut counts = self.counts();
-        let mut asked: Vec<(IpAddr, u64)> = counts.current.drain().collect();
-        asked.sort_by_key(|&(client, count)| (u64::MAX - count, client));
-        asked.truncate(REPORTED_MAX);
-        counts.busiest = asked;
+        let mut by_count: Vec<(IpAddr, u64)> = counts.current.drain().collect();
+        by_count.sort_by_key(|&(client, count)| (u64::MAX - count, client));
+        by_count.truncate(REPORTED_MAX);
+        counts.busiest = by_count;
     }
 
     /// The clients with the most queries in the last complete interval, and how often.

@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 /// A log file that rotates.
 #[derive(Debug)]
 pub struct LogFile {
-    folder: PathBuf,
+    directory: PathBuf,
     /// The parts of a file's name before and after the time.
-    start: String,
-    ending: String,
+    prefix: String,
+    suffix: String,
     rotation: Rotation,
     file: File,
     bytes: u64,
-    since: Instant,
+    opened_at: Instant,
 }
 
 impl LogFile {
@@ -29,22 +29,22 @@ impl LogFile {
     /// When it cannot be created.
     pub fn open(path: &Path, rotation: &Rotation) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
-        let (folder, name) = match (path.parent(), path.file_name()) {
-            (Some(folder), Some(name)) if !path.is_dir() => (folder.to_owned(), Path::new(name)),
+        let (directory, name) = match (path.parent(), path.file_name()) {
+            (Some(directory), Some(name)) if !path.is_dir() => (directory.to_owned(), Path::new(name)),
             _ => (path.clone(), Path::new("consul.log")),
         };
-        let start = format!("{}-", name.file_stem().unwrap_or_default().display());
-        let ending = format!(".{}", name.extension().unwrap_or_else(|| "log".as_ref()).display());
+        let prefix = format!("{}-", name.file_stem().unwrap_or_default().display());
+        let suffix = format!(".{}", name.extension().unwrap_or_else(|| "log".as_ref()).display());
         let log = Self {
-            file: begin(&folder, &start, &ending)?,
-            folder,
-            start,
-            ending,
+            file: create_file(&directory, &prefix, &suffix)?,
+            directory,
+            prefix,
+            suffix,
             rotation: *rotation,
             bytes: 0,
-            since: clock::now(),
+            opened_at: clock::now(),
         };
-        log.forget_old();
+        log.remove_old_files();
         Ok(log)
     }
 
@@ -53,51 +53,51 @@ impl LogFile {
     /// # Errors
     /// When the disk does not take it.
     pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
-        if self.is_over() {
+        if self.needs_rotation() {
             // A failed attempt is repeated only after another full file's worth of lines, not for each line.
             self.bytes = 0;
-            self.since = clock::now();
-            if let Ok(file) = begin(&self.folder, &self.start, &self.ending) {
+            self.opened_at = clock::now();
+            if let Ok(file) = create_file(&self.directory, &self.prefix, &self.suffix) {
                 self.file = file;
-                self.forget_old();
+                self.remove_old_files();
             }
         }
         self.bytes += line.len() as u64;
         self.file.write_all(line)
     }
 
-    fn is_over(&self) -> bool {
+    fn needs_rotation(&self) -> bool {
         let Rotation { bytes, span, old_files: _ } = self.rotation;
-        (bytes > 0 && self.bytes >= bytes) || (!span.is_zero() && clock::now().since(self.since) >= span)
+        (bytes > 0 && self.bytes >= bytes) || (!span.is_zero() && clock::now().since(self.opened_at) >= span)
     }
 
-    fn forget_old(&self) {
+    fn remove_old_files(&self) {
         let Some(old_max) = self.rotation.old_files else { return };
-        let logs = existing(&self.folder, &self.start, &self.ending);
+        let logs = existing(&self.directory, &self.prefix, &self.suffix);
         let old = logs.len().saturating_sub(old_max.saturating_add(1));
         for (_, name) in &logs[..old] {
-            let _ = fs::remove_file(self.folder.join(name));
+            let _ = fs::remove_file(self.directory.join(name));
         }
     }
 }
 
 /// The files of this log with the times in their names, oldest first.
-fn existing(folder: &Path, start: &str, ending: &str) -> Vec<(u128, String)> {
+fn existing(directory: &Path, prefix: &str, suffix: &str) -> Vec<(u128, String)> {
     let dated = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().ok()?;
-        let time = name.strip_prefix(start)?.strip_suffix(ending).filter(|time| !time.starts_with('+'))?;
+        let time = name.strip_prefix(prefix)?.strip_suffix(suffix).filter(|time| !time.starts_with('+'))?;
         Some((time.parse().ok()?, name))
     };
-    let mut logs: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().filter_map(dated).collect();
+    let mut logs: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().filter_map(dated).collect();
     logs.sort_unstable();
     logs
 }
 
 /// Creates a file named by the time in nanoseconds, as Consul does. It sorts last even if the clock was set back.
-fn begin(folder: &Path, start: &str, ending: &str) -> io::Result<File> {
-    let after_newest = existing(folder, start, ending).last().map_or(0, |(time, _)| time.saturating_add(1));
+fn create_file(directory: &Path, prefix: &str, suffix: &str) -> io::Result<File> {
+    let after_newest = existing(directory, prefix, suffix).last().map_or(0, |(time, _)| time.saturating_add(1));
     let path =
-        folder.join(format!("{start}{:019}{ending}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)));
+        directory.join(format!("{prefix}{:019}{suffix}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)));
     group_readable_file().create(true).append(true).open(path)
 }
 
@@ -137,19 +137,19 @@ mod tests {
 
     #[test]
     fn a_full_file_is_followed_by_another_and_old_ones_go() {
-        let folder = Folder(std::env::temp_dir().join(format!("lictor-log-{}", std::process::id())));
-        fs::create_dir_all(&folder.0).expect("a folder");
-        fs::write(folder.0.join("a-1.log"), "old").expect("a file");
-        fs::write(folder.0.join("a-b.log"), "another's").expect("a file");
+        let directory = Folder(std::env::temp_dir().join(format!("lictor-log-{}", std::process::id())));
+        fs::create_dir_all(&directory.0).expect("a folder");
+        fs::write(directory.0.join("a-1.log"), "old").expect("a file");
+        fs::write(directory.0.join("a-b.log"), "another's").expect("a file");
         let mut rotation = Rotation { bytes: 4, ..Rotation::default() };
-        let path = folder.0.join("a.log");
+        let path = directory.0.join("a.log");
         let mut log = LogFile::open(&path, &rotation).expect("a log");
         log.write_all(b"one\n").expect("never fails");
-        assert_eq!(folder.texts(), ["old", "one\n", "another's"]);
+        assert_eq!(directory.texts(), ["old", "one\n", "another's"]);
         rotation.old_files = Some(0);
         let mut log = LogFile::open(&path, &rotation).expect("a log");
         log.write_all(b"two\n").expect("never fails");
-        assert!(!folder.texts().contains(&"old".to_owned()));
-        assert!(LogFile::open(&folder.0.join("none/a.log"), &rotation).is_err());
+        assert!(!directory.texts().contains(&"old".to_owned()));
+        assert!(LogFile::open(&directory.0.join("none/a.log"), &rotation).is_err());
     }
 }

@@ -249,7 +249,7 @@ impl Meter {
     /// Records `times` events of this duration each.
     pub fn took_each(&self, metric: Metric, times: usize, span: Duration) {
         self.recorders[ROUTES.len() + metric as usize].add(times as u64, ms(span));
-        if let Some(position) = HISTOGRAMS.iter().position(|(shown, _)| *shown == metric) {
+        if let Some(position) = HISTOGRAMS.iter().position(|(candidate, _)| *candidate == metric) {
             self.histograms[position].add(times as u64, span);
         }
     }
@@ -283,10 +283,10 @@ impl Meter {
     /// Moves what the recorders hold into the current interval and the total.
     fn collect(&self, intervals: &mut Intervals) {
         for (position, recorder) in self.recorders.iter().enumerate() {
-            let seen = recorder.take();
-            intervals.current[position].merge(&seen);
-            intervals.total[position].merge(&seen);
-            intervals.unsent[position].merge(&seen);
+            let sample = recorder.take();
+            intervals.current[position].merge(&sample);
+            intervals.total[position].merge(&sample);
+            intervals.unsent[position].merge(&sample);
         }
     }
 
@@ -343,8 +343,8 @@ impl Meter {
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
         let (routes, events) = intervals.total.split_at(ROUTES.len());
-        let asked = [Metric::DomainQuery, Metric::RpcRequest].map(|metric| &events[metric as usize]);
-        routes.iter().chain(asked).map(|sample| sample.count).sum()
+        let requests = [Metric::DomainQuery, Metric::RpcRequest].map(|metric| &events[metric as usize]);
+        routes.iter().chain(requests).map(|sample| sample.count).sum()
     }
 
     /// Everything since the start.
@@ -378,12 +378,13 @@ impl Meter {
         gauges.extend(self.state.get().into_iter().flat_map(|state| peer_gauges(state, *now)));
         let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
-        gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));
+        gauges.extend(
+            active.iter().map(|condition| Row::new("lictor.condition", 1.0).with("condition", condition.kind.name())),
+        );
         let busiest = self.clients.busiest().into_iter();
-        gauges
-            .extend(busiest.map(|(client, asked)| {
-                Row::new("lictor.dns.clients", asked as f64).with("client", client.to_string())
-            }));
+        gauges.extend(busiest.map(|(client, requests)| {
+            Row::new("lictor.dns.clients", requests as f64).with("client", client.to_string())
+        }));
         let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
         if let Some(memory) = machine::own_memory() {
@@ -480,8 +481,8 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     .map(|(name, count)| Row::new(name, Sample::ones(count)))
     .into();
     for (template, name) in QUERIES {
-        let asked = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
-        counters.push(Row::new(name, Sample::ones(asked.map(|(_, sample)| sample.count).sum())));
+        let requests = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
+        counters.push(Row::new(name, Sample::ones(requests.map(|(_, sample)| sample.count).sum())));
     }
     for ((_, kind, name), sample) in METRICS.iter().zip(events) {
         let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };

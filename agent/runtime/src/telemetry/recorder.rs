@@ -26,14 +26,14 @@ impl Default for Recorder {
 impl Recorder {
     /// Adds `count` equal values.
     pub(crate) fn add(&self, count: u64, value: f64) {
-        let raise = |sum: &AtomicU64, by: f64| {
+        let add_to = |sum: &AtomicU64, by: f64| {
             let _ = sum.fetch_update(Relaxed, Relaxed, |bits| Some((f64::from_bits(bits) + by).to_bits()));
         };
         let times = count as f64;
         let bits = value.to_bits();
         self.count.fetch_add(count, Relaxed);
-        raise(&self.sum, value * times);
-        raise(&self.squares, value * value * times);
+        add_to(&self.sum, value * times);
+        add_to(&self.squares, value * value * times);
         if bits < self.min.load(Relaxed) {
             self.min.fetch_min(bits, Relaxed);
         }
@@ -65,8 +65,8 @@ pub(crate) struct Buckets {
 
 impl Buckets {
     pub(crate) fn add(&self, times: u64, span: Duration) {
-        let place = Histogram::bucket(span.as_secs_f64());
-        self.counts[place].fetch_add(times, Relaxed);
+        let bucket = Histogram::bucket(span.as_secs_f64());
+        self.counts[bucket].fetch_add(times, Relaxed);
         self.sum_us.fetch_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX).saturating_mul(times), Relaxed);
     }
 

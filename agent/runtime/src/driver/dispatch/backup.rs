@@ -42,18 +42,19 @@ impl Dispatcher {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let until = clock::now() + CALL_TIMEOUT;
         let token = self.speakers.secret_for(token);
-        let result = match with_retries(self, 0, Operation::Read, || self.try_to_save(consistency, &token, 0, until))
-            .await
-        {
-            Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => self.save_as_survivor(&token).map(Some),
-            result => result,
-        };
+        let result =
+            match with_retries(self, 0, Operation::Read, || self.try_to_save(consistency, &token, 0, until)).await {
+                Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => {
+                    self.save_without_quorum(&token).map(Some)
+                }
+                result => result,
+            };
         match result {
             Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
             Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
             // A lost read is repeated, so its outcome is never unknown.
             Ok(None) => Err(forward::unserved_response(Unserved::Unreachable)),
-            Err(why) => Err(forward::unserved_response(why)),
+            Err(reason) => Err(forward::unserved_response(reason)),
         }
     }
 
@@ -82,7 +83,7 @@ impl Dispatcher {
             };
             match response {
                 Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
-                Some(Ok(Err(why))) => failure = forward::unserved_response(why),
+                Some(Ok(Err(reason))) => failure = forward::unserved_response(reason),
                 Some(Err(BackupError::Denied(reason))) => failure = Reply::text(403, reason),
                 Some(Err(BackupError::Failed(Failed::Refused(reason)))) => failure = Reply::text(500, reason),
                 Some(Err(BackupError::Failed(Failed::NotSent | Failed::Lost))) | None => {}
@@ -96,12 +97,12 @@ impl Dispatcher {
     ///
     /// Only after the hold time has passed without a leader, so that an ordinary restart neither yields an old backup nor
     /// honours a revoked token. Not for other agents, which may reach a server that has caught up.
-    fn save_as_survivor(&self, token: &str) -> Result<SaveResult, Unserved> {
+    fn save_without_quorum(&self, token: &str) -> Result<SaveResult, Unserved> {
         let view = self.view();
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
         }
-        Ok(authorize::authorize_backup(self, &view, token).map(|()| saved(self, view, Consistency::Stale)))
+        Ok(authorize::authorize_backup(self, &view, token).map(|()| stream_archive(self, view, Consistency::Stale)))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
@@ -110,7 +111,7 @@ impl Dispatcher {
         let permit = self.backup_permit().ok_or(Unserved::Busy)?;
         match self.try_to_save(consistency, token, hops, deadline(self, budget_ms)).await {
             Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.seated(permit)))),
-            Attempt::Unserved(why) => Err(why),
+            Attempt::Unserved(reason) => Err(reason),
             Attempt::Lost => Err(Unserved::Unreachable),
         }
     }
@@ -134,12 +135,13 @@ impl Dispatcher {
                 return match consistent_view(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only cached ones.
                     Ok(view) => Attempt::Done(
-                        authorize::authorize_backup(self, &view, token).map(|()| saved(self, view, consistency)),
+                        authorize::authorize_backup(self, &view, token)
+                            .map(|()| stream_archive(self, view, consistency)),
                     ),
-                    Err(why) => Attempt::Unserved(why),
+                    Err(reason) => Attempt::Unserved(reason),
                 };
             }
-            Err(why) => return Attempt::Unserved(why),
+            Err(reason) => return Attempt::Unserved(reason),
         };
         let request = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
         let response = try_each(servers, Operation::Read, |server| self.save_at(server, request, token));
@@ -167,7 +169,7 @@ impl Dispatcher {
         };
         let Snapshot { store, report, source, meta, .. } = match channel::read(body, ARCHIVE_MAX, unpack).await {
             Ok(Ok(snapshot)) => snapshot,
-            Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
+            Ok(Err(invalid)) => return Reply::text(500, format!("{invalid}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
         let token = self.speakers.secret_for(token);
@@ -194,7 +196,7 @@ fn too_many_backups() -> Reply {
 }
 
 /// A view as an archive that is written while it is sent, with its index and age.
-fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, ChannelBody) {
+fn stream_archive(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, ChannelBody) {
     let freshness = Freshness::of(&view, clock::now());
     let known_leader = freshness.known_leader;
     let last_contact_ms = freshness.age_ms(consistency);

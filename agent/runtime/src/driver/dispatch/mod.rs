@@ -178,10 +178,10 @@ impl Dispatcher {
 
     /// Serves a request from an HTTP listener, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
-        let begun = clock::now();
+        let start = clock::now();
         let (reply, route) = dispatch::serve(self, &call).await;
         if let Some(route) = route {
-            self.served(route, &call, &reply, clock::now().since(begun));
+            self.served(route, &call, &reply, clock::now().since(start));
         }
         answer::finish(reply, &self.handle.facts)
     }
@@ -281,11 +281,11 @@ impl Dispatcher {
     }
 
     /// Counts a request to another server.
-    fn count_rpc<T>(&self, answer: Result<T, Failed>) -> Result<T, Failed> {
+    fn count_rpc<T>(&self, result: Result<T, Failed>) -> Result<T, Failed> {
         self.handle.meter.count(Metric::ClientRpc, 1);
-        if answer.is_err() {
+        if result.is_err() {
             self.handle.meter.count(Metric::ClientRpcFailed, 1);
         }
-        answer
+        result
     }
 }

@@ -34,7 +34,7 @@ const CONNECTIONS_MAX: usize = 4096;
 const STREAMS_MAX: usize = 4096;
 const STREAMS_PER_CONNECTION: u32 = 16;
 /// In bytes, for headers and for what a stream may send ahead.
-const BUFFER: u32 = 64 << 10;
+const BUFFER_SIZE: u32 = 64 << 10;
 /// A connection is checked this often, and closed if it has no stream.
 const IDLE_CHECK: Duration = Duration::from_secs(30);
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
@@ -75,8 +75,8 @@ impl Server {
         let (interval, timeout) = config.keepalive();
         let mut http2 = http2::Builder::new(task::Executor);
         http2.timer(TokioTimer::new()).keep_alive_interval(interval).keep_alive_timeout(timeout);
-        http2.max_concurrent_streams(STREAMS_PER_CONNECTION).max_header_list_size(BUFFER);
-        http2.initial_stream_window_size(BUFFER);
+        http2.max_concurrent_streams(STREAMS_PER_CONNECTION).max_header_list_size(BUFFER_SIZE);
+        http2.initial_stream_window_size(BUFFER_SIZE);
         Self {
             handshake_timeout: dispatcher.handle.facts.config.limits.https_handshake,
             watches: Arc::new(Watches::new(dispatcher)),
@@ -90,7 +90,7 @@ impl Server {
     pub(super) async fn serve_tcp(self: Arc<Self>, listener: TcpListener, tls: Option<Arc<Tls>>) {
         loop {
             let (stream, _) = listener::next_client(|| listener.accept()).await;
-            let Some(permit) = self.admit() else { continue };
+            let Some(permit) = self.connection_permit() else { continue };
             let _ = stream.set_nodelay(true);
             let server = Arc::clone(&self);
             let tls = tls.clone();
@@ -109,13 +109,13 @@ impl Server {
     pub(super) async fn serve_unix(self: Arc<Self>, listener: UnixListener) {
         loop {
             let (stream, _) = listener::next_client(|| listener.accept()).await;
-            if let Some(permit) = self.admit() {
+            if let Some(permit) = self.connection_permit() {
                 task::spawn(Arc::clone(&self).serve(Box::new(stream), permit));
             }
         }
     }
 
-    fn admit(&self) -> Option<OwnedSemaphorePermit> {
+    fn connection_permit(&self) -> Option<OwnedSemaphorePermit> {
         let permit = Arc::clone(&self.connections).try_acquire_owned().ok();
         if permit.is_none() {
             throttled!(

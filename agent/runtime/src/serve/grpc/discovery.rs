@@ -1,7 +1,7 @@
 //! One xDS stream of a client outside the mesh: checks its token, and watches the services that it requests.
 
 use super::status::{Code, Status};
-use super::stream::{NEXT_NUMBER, invalid, ticks};
+use super::stream::{NEXT_STREAM_ID, invalid, ticks};
 use super::watches::Watches;
 use crate::os::clock;
 use crate::os::throttle::throttled;
@@ -32,7 +32,7 @@ static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
 
 #[derive(PartialEq)]
 struct StreamPermissions {
-    may: Permissions,
+    granted: Permissions,
     /// Whether they are the token's own, and not a substitute during an outage.
     are_known: bool,
 }
@@ -42,7 +42,7 @@ type Updates = BoxStream<'static, (String, Option<Endpoints>)>;
 
 pub(super) struct DiscoveryStream {
     /// Identifies its condition.
-    number: u64,
+    id: u64,
     watches: Arc<Watches>,
     live_settings: Arc<ArcSwap<Settings>>,
     settings: Arc<Settings>,
@@ -61,7 +61,7 @@ impl DiscoveryStream {
     pub(super) fn new(watches: Arc<Watches>, settings: Arc<ArcSwap<Settings>>, token: Secret, body: Incoming) -> Self {
         watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
         Self {
-            number: NEXT_NUMBER.fetch_add(1, Relaxed),
+            id: NEXT_STREAM_ID.fetch_add(1, Relaxed),
             watches,
             settings: settings.load_full(),
             live_settings: settings,
@@ -108,7 +108,7 @@ impl DiscoveryStream {
             }
             self.permissions = Some(StreamPermissions::of(&self.watches, &self.token).await?);
         }
-        if has_new_names { self.follow() } else { Ok(()) }
+        if has_new_names { self.resubscribe() } else { Ok(()) }
     }
 
     async fn tick(&mut self) -> Result<(), Status> {
@@ -116,12 +116,12 @@ impl DiscoveryStream {
             return Err(Status::new(Code::DeadlineExceeded, "no request has arrived"));
         }
         let permissions = StreamPermissions::of(&self.watches, &self.token).await?;
-        self.report(&permissions.may);
+        self.report_rejections(&permissions.granted);
         let settings = self.live_settings.load_full();
         if self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings) {
             self.permissions = Some(permissions);
             self.settings = settings;
-            self.follow()?;
+            self.resubscribe()?;
         }
         if self.permits.is_empty() {
             self.permits.push(IDLE.try_acquire().map_err(|_exhausted| {
@@ -133,24 +133,24 @@ impl DiscoveryStream {
     }
 
     /// Subscribes anew. The old subscriptions end afterwards, so that the watches which are still needed go on.
-    fn follow(&mut self) -> Result<(), Status> {
-        let Some(StreamPermissions { may, are_known }) = &self.permissions else { return Ok(()) };
+    fn resubscribe(&mut self) -> Result<(), Status> {
+        let Some(StreamPermissions { granted, are_known }) = &self.permissions else { return Ok(()) };
         let mut updates = SelectAll::new();
         self.permits.clear();
         for name in self.session.names().map(str::to_owned).collect::<Vec<_>>() {
             match Target::parse(&name, &self.settings) {
-                Some(target) if may.service_read(target.service()) => {
+                Some(target) if granted.service_read(target.service()) => {
                     self.permits.push(TARGETS.try_acquire().map_err(|_exhausted| {
                         let message = format!("this agent serves {TARGETS_MAX} xDS targets already; use another agent");
                         Status::new(Code::ResourceExhausted, message)
                     })?);
-                    if !may.reads_any(lictor_catalog::acl::Resource::Node) {
+                    if !granted.reads_any(lictor_catalog::acl::Resource::Node) {
                         throttled!(
                             warn,
                             "the xDS target {name:?} gets no endpoints; give the client's token node:read"
                         );
                     }
-                    updates.push(self.watch(name, target, may.clone()));
+                    updates.push(self.watch(name, target, granted.clone()));
                 }
                 Some(_) if !are_known => self.session.update(&name, None),
                 target => {
@@ -167,9 +167,9 @@ impl DiscoveryStream {
         Ok(())
     }
 
-    fn watch(&self, name: String, target: Target, may: Permissions) -> Updates {
+    fn watch(&self, name: String, target: Target, granted: Permissions) -> Updates {
         let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
-        let values = self.watches.subscribe(&self.token, &resource, Some(may.clone()));
+        let values = self.watches.subscribe(&self.token, &resource, Some(granted.clone()));
         let settings = Arc::clone(&self.settings);
         let mut omitted = 0;
         let updates = values.map(move |data| {
@@ -177,7 +177,7 @@ impl DiscoveryStream {
                 throttled!(warn, "the xDS target {name:?} waits: {reason}");
             }
             let Data::Rows(instances) = data else { return (name.clone(), None) };
-            let endpoints = Endpoints::of(&target, &instances, &settings, &may);
+            let endpoints = Endpoints::of(&target, &instances, &settings, &granted);
             if std::mem::replace(&mut omitted, endpoints.omitted()) < omitted {
                 throttled!(warn, omitted, "the xDS target {name:?} omits instances: each needs an IP address and a port, and their number is limited");
             }
@@ -187,9 +187,9 @@ impl DiscoveryStream {
     }
 
     /// Only a client that may read a service can raise a trouble about it.
-    fn report(&self, may: &Permissions) {
+    fn report_rejections(&self, granted: &Permissions) {
         let is_readable =
-            |name| Target::parse(name, &self.settings).is_some_and(|target| may.service_read(target.service()));
+            |name| Target::parse(name, &self.settings).is_some_and(|target| granted.service_read(target.service()));
         self.set_condition(self.session.rejections().find(|(name, _)| is_readable(name)).map(|(name, reason)| {
             Condition::new(
                 ConditionKind::EnvoyRejection,
@@ -199,7 +199,7 @@ impl DiscoveryStream {
     }
 
     fn set_condition(&self, condition: Option<Condition>) {
-        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.number), condition, clock::now());
+        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.id), condition, clock::now());
     }
 }
 
@@ -219,6 +219,6 @@ impl StreamPermissions {
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
         let are_known = caller.is_some() && (view.caught_up || !dispatcher.handle.facts.config.server);
         let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
-        Ok(Self { may: caller.may.clone(), are_known })
+        Ok(Self { granted: caller.may.clone(), are_known })
     }
 }

@@ -30,15 +30,15 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The checks in a row after which a proxy that is refused its intentions loses the listeners that have the old ones.
-const REFUSALS_MAX: u32 = 3;
+const REFUSED_TICKS_MAX: u32 = 3;
 
 /// The streams that stay open without authorization. Other proxies get their turn when they reconnect.
-static REFUSED: Semaphore = Semaphore::const_new(64);
-pub(super) static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+static UNAUTHORIZED_STREAMS: Semaphore = Semaphore::const_new(64);
+pub(super) static NEXT_STREAM_ID: AtomicU64 = AtomicU64::new(0);
 
 pub(super) struct XdsStream {
     /// Identifies its conditions.
-    number: u64,
+    id: u64,
     /// Set while a proxy that has reconnected is not authorized. It is sent nothing but removals.
     refusal: Option<(Status, SemaphorePermit<'static>)>,
     /// False if the token was last judged by `down_policy`, so that a refusal may be due to an outage.
@@ -46,7 +46,7 @@ pub(super) struct XdsStream {
     /// The proxy is not registered, or its token may not read the registration.
     lacks_registration: bool,
     lacks_intentions: bool,
-    refusals: u32,
+    refused_ticks: u32,
     /// The first setting that denies traffic.
     denial: Option<String>,
     watches: Arc<Watches>,
@@ -59,7 +59,7 @@ pub(super) struct XdsStream {
     /// The latest complete configuration.
     snapshot: Option<Snapshot>,
     /// The services of a terminating gateway that the token may not write.
-    denied: BTreeSet<String>,
+    denied_services: BTreeSet<String>,
     snapshots: BoxStream<'static, Result<Snapshot, SnapshotError>>,
     ticks: Interval,
     /// Those that have been logged.
@@ -72,12 +72,12 @@ impl XdsStream {
     pub(super) fn new(watches: Arc<Watches>, token: Secret, body: Incoming) -> Self {
         watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
         Self {
-            number: NEXT_NUMBER.fetch_add(1, Relaxed),
+            id: NEXT_STREAM_ID.fetch_add(1, Relaxed),
             refusal: None,
             is_token_resolved: true,
             lacks_registration: false,
             lacks_intentions: false,
-            refusals: 0,
+            refused_ticks: 0,
             denial: None,
             watches,
             token,
@@ -86,7 +86,7 @@ impl XdsStream {
             session: Session::default(),
             proxy: None,
             snapshot: None,
-            denied: BTreeSet::new(),
+            denied_services: BTreeSet::new(),
             snapshots: stream::pending().boxed(),
             ticks: ticks(),
             warnings: BTreeSet::new(),
@@ -118,7 +118,7 @@ impl XdsStream {
                 return Ok(response);
             }
             if let Some((status, _)) =
-                self.refusal.take_if(|_| self.session.is_closed_to_clients() || self.refusals > REFUSALS_MAX)
+                self.refusal.take_if(|_| self.session.is_closed_to_clients() || self.refused_ticks > REFUSED_TICKS_MAX)
             {
                 return Err(status);
             }
@@ -130,7 +130,7 @@ impl XdsStream {
                 Some(snapshot) = self.snapshots.next() => self.update(snapshot).await?,
                 _ = self.ticks.tick() => {
                     self.tick().await?;
-                    if self.refusals >= REFUSALS_MAX && let Some(removal) = self.session.close_to_clients() {
+                    if self.refused_ticks >= REFUSED_TICKS_MAX && let Some(removal) = self.session.close_to_clients() {
                         tracing::warn!(proxy = self.proxy, "the proxy is not registered or may not read its intentions, so it is closed to clients");
                         return Ok(removal);
                     }
@@ -140,24 +140,24 @@ impl XdsStream {
     }
 
     async fn tick(&mut self) -> Result<(), Status> {
-        self.report();
+        self.report_conditions();
         self.session.tick();
-        let before = self.denied.clone();
+        let before = self.denied_services.clone();
         match (self.authorize().await, self.refusal.take()) {
             (Err(status), Some((_, permit))) if self.is_token_resolved => self.refusal = Some((status, permit)),
             // It needs a new stream, since its subscriptions were ignored.
             (Err(status), _) | (Ok(()), Some((status, _))) => return Err(status),
-            (Ok(()), None) if self.denied != before => self.generate(),
+            (Ok(()), None) if self.denied_services != before => self.generate(),
             (Ok(()), None) => {}
         }
         // A stream that has had a snapshot follows the intentions without a registration.
         let lacks_intentions = self.lacks_intentions || (self.lacks_registration && self.snapshot.is_none());
         let is_refused = self.refusal.is_some() || (lacks_intentions && self.is_token_resolved);
-        self.refusals = if is_refused { self.refusals.saturating_add(1) } else { 0 };
+        self.refused_ticks = if is_refused { self.refused_ticks.saturating_add(1) } else { 0 };
         Ok(())
     }
 
-    fn report(&self) {
+    fn report_conditions(&self) {
         let proxy = self.proxy.as_deref().unwrap_or_default();
         let rejections: Vec<_> = self.session.rejections().map(ToString::to_string).collect();
         let rejections = (!rejections.is_empty()).then(|| rejections.join("; "));
@@ -165,14 +165,10 @@ impl XdsStream {
         let conditions = found
             .into_iter()
             .filter_map(|(kind, text)| Some(Condition::new(kind, format!("proxy {proxy:?}: {}", text.as_ref()?))));
-        self.watches.dispatcher.state.conditions().set(
-            conditions::Source::Proxy(self.number),
-            conditions,
-            clock::now(),
-        );
+        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.id), conditions, clock::now());
     }
 
-    fn follow(&mut self) {
+    fn subscribe_to_snapshots(&mut self) {
         let watches = Arc::clone(&self.watches);
         let token = self.token.clone();
         let subscribe = move |resource: &_| watches.subscribe(&token, resource, None);
@@ -186,8 +182,8 @@ impl XdsStream {
                 || Status::new(Code::InvalidArgument, "node.id is required: set it to the proxy's service ID");
             self.proxy = Some(request.proxy_id().ok_or_else(missing)?.to_owned());
             match self.authorize().await {
-                Ok(()) => self.follow(),
-                Err(status) => match REFUSED.try_acquire() {
+                Ok(()) => self.subscribe_to_snapshots(),
+                Err(status) => match UNAUTHORIZED_STREAMS.try_acquire() {
                     Ok(permit) if request.is_reconnection() && self.is_token_resolved => {
                         self.refusal = Some((status, permit))
                     }
@@ -216,7 +212,7 @@ impl XdsStream {
                 }
                 self.generate();
             }
-            Err(incomplete) => self.warn(&BTreeSet::from([format!("the proxy waits: {incomplete}")])),
+            Err(incomplete) => self.log_new_warnings(&BTreeSet::from([format!("the proxy waits: {incomplete}")])),
         }
         Ok(())
     }
@@ -224,16 +220,21 @@ impl XdsStream {
     fn generate(&mut self) {
         let Some(mut snapshot) = self.snapshot.clone() else { return };
         if let Role::Terminating(services) = &mut snapshot.role {
-            *services = services.iter().filter(|one| !self.denied.contains(&one.link.service.name)).cloned().collect();
+            *services = services
+                .iter()
+                .filter(|service| !self.denied_services.contains(&service.link.service.name))
+                .cloned()
+                .collect();
         }
         let resources = Resources::of(&snapshot);
-        let denials = self.denied.iter().map(|name| format!("{name:?} is not served: the token lacks service:write"));
-        self.warn(&denials.chain(resources.warnings().iter().cloned()).collect());
+        let denials =
+            self.denied_services.iter().map(|name| format!("{name:?} is not served: the token lacks service:write"));
+        self.log_new_warnings(&denials.chain(resources.warnings().iter().cloned()).collect());
         self.denial = resources.denials().first().cloned();
         self.session.update(resources);
     }
 
-    fn warn(&mut self, warnings: &BTreeSet<String>) {
+    fn log_new_warnings(&mut self, warnings: &BTreeSet<String>) {
         for warning in warnings.difference(&self.warnings) {
             throttled!(warn, proxy = self.proxy, "{warning}");
         }
@@ -254,26 +255,31 @@ impl XdsStream {
         self.is_token_resolved = !matches!(caller, Ok(None));
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
         let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
-        self.lacks_registration |=
-            registration.iter().any(|own| caller.may.ask(Access::Read, Resource::Service, &own.name).is_err());
+        self.lacks_registration |= registration
+            .iter()
+            .any(|registration| caller.may.ask(Access::Read, Resource::Service, &registration.name).is_err());
         // A token that lacks the permission gets no snapshot, from which the name could be taken.
-        let registered = || registration.map(|own| Proxy::destination_of(&own).unwrap_or_else(|| own.name.to_string()));
+        let registered = || {
+            registration.map(|registration| {
+                Proxy::destination_of(&registration).unwrap_or_else(|| registration.name.to_string())
+            })
+        };
         let known = self.snapshot.as_ref().map(|snapshot| snapshot.registration.identity().to_owned());
         // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
         let unknown = || Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent"));
         let service = known.or_else(registered).ok_or_else(unknown)?;
         let may_write = |service: &str| caller.may.ask(Access::Write, Resource::Service, service);
         if let Some(Role::Terminating(services)) = self.snapshot.as_ref().map(|snapshot| &snapshot.role) {
-            let names = services.iter().map(|one| &one.link.service.name);
-            self.denied = names.filter(|name| may_write(name).is_err()).cloned().collect();
+            let names = services.iter().map(|service| &service.link.service.name);
+            self.denied_services = names.filter(|name| may_write(name).is_err()).cloned().collect();
         }
-        may_write(&service).map_err(|right| Status::new(Code::PermissionDenied, caller.lacks(&right)))
+        may_write(&service).map_err(|missing| Status::new(Code::PermissionDenied, caller.lacks(&missing)))
     }
 }
 
 impl Drop for XdsStream {
     fn drop(&mut self) {
-        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.number), None, clock::now());
+        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.id), None, clock::now());
         self.watches.dispatcher.handle.meter.xds_streams.fetch_sub(1, Relaxed);
     }
 }

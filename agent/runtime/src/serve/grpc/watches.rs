@@ -60,11 +60,11 @@ impl Watches {
         self: &Arc<Self>,
         token: &Secret,
         resource: &Resource,
-        may: Option<Permissions>,
+        permissions: Option<Permissions>,
     ) -> BoxStream<'static, Data> {
         let mut receiver = self
             .running()
-            .entry((token.reveal().to_owned(), resource.clone(), may))
+            .entry((token.reveal().to_owned(), resource.clone(), permissions))
             .or_insert_with_key(|key| {
                 let sender = watch::Sender::new(None);
                 task::spawn(Arc::clone(self).run(key.clone(), sender.clone()));

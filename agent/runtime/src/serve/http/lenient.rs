@@ -16,14 +16,14 @@ const LINE_MAX: usize = 8 << 10;
 pub struct LenientUrls<S> {
     stream: S,
     /// Whether the next bytes are the first line of a request. Anywhere else the length must not change.
-    line: bool,
+    at_request_line: bool,
     /// Escaped bytes that were not read yet.
     pending: Vec<u8>,
 }
 
 impl<S> LenientUrls<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream, line: true, pending: Vec::new() }
+        Self { stream, at_request_line: true, pending: Vec::new() }
     }
 
     fn drain_into(&mut self, buffer: &mut ReadBuf<'_>) {
@@ -40,8 +40,8 @@ impl<S> LenientUrls<S> {
 pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     let end = bytes.iter().position(|&byte| byte == b'\n')?;
     let (line, rest) = bytes.split_at(end);
-    let foreign = |byte: &u8| matches!(byte, b'"' | b'<' | b'>');
-    if !line.trim_ascii_end().ends_with(b" HTTP/1.1") || !line.iter().any(foreign) {
+    let needs_escape = |byte: &u8| matches!(byte, b'"' | b'<' | b'>');
+    if !line.trim_ascii_end().ends_with(b" HTTP/1.1") || !line.iter().any(needs_escape) {
         return None;
     }
     let mut all = Vec::with_capacity(bytes.len() + 64);
@@ -60,14 +60,14 @@ pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
 impl<S: AsyncRead + Unpin> AsyncRead for LenientUrls<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.pending.is_empty() {
-            if !self.line {
+            if !self.at_request_line {
                 return Pin::new(&mut self.stream).poll_read(cx, buffer);
             }
             // The reader's buffer may be shorter than a line.
-            let mut room = [MaybeUninit::uninit(); LINE_MAX];
-            let mut read = ReadBuf::uninit(&mut room);
+            let mut scratch = [MaybeUninit::uninit(); LINE_MAX];
+            let mut read = ReadBuf::uninit(&mut scratch);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
-            self.line = false;
+            self.at_request_line = false;
             self.pending = escaped(read.filled()).unwrap_or_else(|| read.filled().to_vec());
         }
         self.drain_into(buffer);
@@ -79,7 +79,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUrls<S> {
     /// After a response comes the next request. Only a refusal can be sent while a part of a request's body is still to
     /// come.
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.line |= bytes.starts_with(b"HTTP/1.1 2") || bytes.starts_with(b"HTTP/1.1 404");
+        self.at_request_line |= bytes.starts_with(b"HTTP/1.1 2") || bytes.starts_with(b"HTTP/1.1 404");
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

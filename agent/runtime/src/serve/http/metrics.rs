@@ -36,8 +36,8 @@ impl MetricsStream {
     /// The last complete interval, unless it was sent already.
     fn next_report(&mut self) -> Option<Vec<u8>> {
         let handle = &*self.handle;
-        let begun = handle.meter.complete().filter(|begun| self.last_sent != Some(*begun))?;
-        self.last_sent = Some(begun);
+        let start_ms = handle.meter.complete().filter(|start_ms| self.last_sent != Some(*start_ms))?;
+        self.last_sent = Some(start_ms);
         let report = handle.survey(|context| handle.meter.interval(context));
         Some(wire::shown(&wire::Metrics::of(&report, &handle.telemetry.load()), true))
     }

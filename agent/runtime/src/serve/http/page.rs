@@ -77,7 +77,7 @@ const FILES: &[(&str, &[u8])] = embed![
 ];
 
 /// What the page may load and do: nothing but its own files and this agent's API.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The views of the page, by the first part of their addresses.
@@ -95,39 +95,49 @@ pub fn about(config: &Resolved) -> String {
     format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)
 }
 
-/// Responds to a request for the web UI; `None` if it is for something else. `known`: the version that the browser has.
-pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, known: &str) -> Option<Reply> {
-    let reads = matches!(method, Method::Get | Method::Head);
-    if !config.enabled || !reads {
+/// Responds to a request for the web UI; `None` if it is for something else. `if_none_match`: the version that the browser has.
+pub async fn answer(
+    config: &UiConfig,
+    attributes: &str,
+    method: Method,
+    path: &str,
+    if_none_match: &str,
+) -> Option<Reply> {
+    let is_read = matches!(method, Method::Get | Method::Head);
+    if !config.enabled || !is_read {
         return None;
     }
     let Some(rest) = path.strip_prefix(&config.path) else {
-        let leads_here = path == "/" || path == config.path.trim_end_matches('/');
-        return leads_here.then(|| Reply::empty(307).with("location", config.path.clone()));
+        let is_ui_root = path == "/" || path == config.path.trim_end_matches('/');
+        return is_ui_root.then(|| Reply::empty(307).with("location", config.path.clone()));
     };
     let (name, content) = match &config.dir {
         Some(dir) => from_dir(dir, rest).await?,
-        None => match translated(rest) {
+        None => match translate_consul_path(rest) {
             Some(own) => {
-                let location = format!("{}{own}{}", config.path, datacenter_query(rest, about));
+                let location = format!("{}{own}{}", config.path, datacenter_query(rest, attributes));
                 return Some(Reply::empty(307).with("location", location));
             }
             None => built_in(rest),
         },
     };
-    let content = if name == DOCUMENT { filled(&content, &config.path, about) } else { content };
-    Some(shown(&name, &content, known))
+    let content = if name == DOCUMENT { fill_in_document(&content, &config.path, attributes) } else { content };
+    Some(file_response(&name, &content, if_none_match))
 }
 
 /// Selects the datacenter with which an address of Consul's page begins, unless it is the agent's own.
-fn datacenter_query(path: &str, about: &str) -> String {
+fn datacenter_query(path: &str, attributes: &str) -> String {
     let name = path.split('/').next().unwrap_or_default();
     let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    if is_name && !about.starts_with(&format!("data-dc=\"{name}\"")) { format!("?dc={name}") } else { String::new() }
+    if is_name && !attributes.starts_with(&format!("data-dc=\"{name}\"")) {
+        format!("?dc={name}")
+    } else {
+        String::new()
+    }
 }
 
 /// What an address of Consul's page, which begins with a datacenter, is called here.
-fn translated(path: &str) -> Option<String> {
+fn translate_consul_path(path: &str) -> Option<String> {
     let (datacenter, path) = path.split_once('/')?;
     let (view, rest) = path.split_once('/').unwrap_or((path, ""));
     if VIEWS.contains(&datacenter) {
@@ -161,8 +171,8 @@ fn built_in(path: &str) -> (String, Cow<'static, [u8]>) {
 /// A file of the directory, or its document.
 async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)> {
     // Only plain names, so that nothing outside of the directory can be meant.
-    let plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
-    if path.split('/').all(plain)
+    let is_plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
+    if path.split('/').all(is_plain)
         && let Some(content) = read(&dir.join(path)).await
     {
         return Some((path.to_owned(), Cow::Owned(content)));
@@ -171,21 +181,21 @@ async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)
 }
 
 async fn read(path: &Path) -> Option<Vec<u8>> {
-    let found = tokio::fs::metadata(path).await.ok()?;
-    if !found.is_file() || found.len() > SIZE_MAX {
+    let metadata = tokio::fs::metadata(path).await.ok()?;
+    if !metadata.is_file() || metadata.len() > SIZE_MAX {
         return None;
     }
     tokio::fs::read(path).await.ok()
 }
 
 /// The document with the addresses of its files, and what it must know about the agent.
-fn filled(document: &[u8], path: &str, about: &str) -> Cow<'static, [u8]> {
-    let text = String::from_utf8_lossy(document).replace("data-agent", about);
+fn fill_in_document(document: &[u8], path: &str, attributes: &str) -> Cow<'static, [u8]> {
+    let text = String::from_utf8_lossy(document).replace("data-agent", attributes);
     Cow::Owned(text.replace("\"/ui/", &format!("\"{path}")).into_bytes())
 }
 
-fn shown(name: &str, content: &[u8], known: &str) -> Reply {
-    let kind = match name.rsplit_once('.').map_or("", |(_, ending)| ending) {
+fn file_response(name: &str, content: &[u8], if_none_match: &str) -> Reply {
+    let content_type = match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
         "html" => "text/html; charset=utf-8",
         "css" => "text/css; charset=utf-8",
         "js" => "text/javascript; charset=utf-8",
@@ -198,13 +208,13 @@ fn shown(name: &str, content: &[u8], known: &str) -> Reply {
     };
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
-    let version = format!("\"{:016x}\"", hasher.finish());
-    let reply = if known == version { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
+    let etag = format!("\"{:016x}\"", hasher.finish());
+    let reply = if if_none_match == etag { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
     reply
-        .with("content-type", kind)
-        .with("etag", version)
+        .with("content-type", content_type)
+        .with("etag", etag)
         .with("cache-control", "no-cache")
-        .with("content-security-policy", POLICY)
+        .with("content-security-policy", CONTENT_SECURITY_POLICY)
         .with("x-content-type-options", "nosniff")
         .with("referrer-policy", "no-referrer")
 }
@@ -280,7 +290,7 @@ mod tests {
         let version = first.header("etag").expect("a version");
         let again = answer(&config(), "", Method::Get, "/ui/page.css", version).await.expect("a file");
         assert_eq!((again.status, again.body.len()), (304, 0));
-        assert_eq!(first.header("content-security-policy"), Some(POLICY));
+        assert_eq!(first.header("content-security-policy"), Some(CONTENT_SECURITY_POLICY));
     }
 
     #[tokio::test]

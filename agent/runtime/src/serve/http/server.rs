@@ -56,9 +56,9 @@ const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nCo
                              Client sent an HTTP request to an HTTPS server.\n";
 
 /// The response to a connection beyond `limits.http_max_conns_per_client`.
-const TOO_MANY: &str = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 91\r\n\r\n\
+const TOO_MANY_CONNECTIONS: &str = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 91\r\n\r\n\
                         Your IP has too many open connections; close some or raise limits.http_max_conns_per_client";
-/// Maximum number of connections that are being sent [`TOO_MANY`]. Further ones are closed at once.
+/// Maximum number of connections that are being sent [`TOO_MANY_CONNECTIONS`]. Further ones are closed at once.
 const REFUSALS_MAX: usize = 64;
 
 /// Serves a TCP port until the task is dropped; over HTTPS if there is `tls`.
@@ -81,8 +81,8 @@ pub async fn serve_tcp(
         task::spawn(async move {
             match tls {
                 None => {
-                    if let Some(settings) = detect_version(&stream).await {
-                        connection(stream, settings, Some(peer.ip()), dispatcher).await;
+                    if let Some(builder) = detect_version(&stream).await {
+                        serve_connection(stream, builder, Some(peer.ip()), dispatcher).await;
                     }
                 }
                 // On the heap, so that connections without TLS do not reserve memory for it.
@@ -102,12 +102,12 @@ fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
         if let Some(tls) = tls {
             let mut secured = tls.accept(stream, DISCARD_TIME).await?;
             if secured.get_ref().1.alpn_protocol() != Some(b"h2") {
-                secured.write_all(TOO_MANY.as_bytes()).await.ok()?;
+                secured.write_all(TOO_MANY_CONNECTIONS.as_bytes()).await.ok()?;
             }
             secured.shutdown().await.ok()?;
             stream = secured.into_inner().0;
         } else {
-            stream.write_all(TOO_MANY.as_bytes()).await.ok()?;
+            stream.write_all(TOO_MANY_CONNECTIONS.as_bytes()).await.ok()?;
         }
         linger::close(stream).await;
         Some(())
@@ -126,9 +126,9 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher:
         Ok(None) | Err(_) => return,
     }
     if let Some((stream, session)) = tls.accept_session(stream, limit).await {
-        let settings = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY } else { &HTTP1 };
+        let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY_VERSION } else { &HTTP1_ONLY };
         tokio::select! {
-            () = connection(Box::new(stream) as Box<dyn Stream>, settings, Some(from), dispatcher) => {}
+            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Some(from), dispatcher) => {}
             () = session.ended(tls) => {}
         }
     }
@@ -138,33 +138,33 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher:
 pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
         let (stream, _) = listener::next_client(|| listener.accept()).await;
-        task::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
+        task::spawn(serve_connection(Box::new(stream) as Box<dyn Stream>, &ANY_VERSION, None, Arc::clone(&dispatcher)));
     }
 }
 
 /// Serves a connection from the agent's own process.
 pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher>) {
-    connection(Box::new(stream) as Box<dyn Stream>, &HTTP1, None, dispatcher).await;
+    serve_connection(Box::new(stream) as Box<dyn Stream>, &HTTP1_ONLY, None, dispatcher).await;
 }
 
 /// How connections are served. Shared by all, since thousands may be open.
-type Settings = auto::Builder<task::Executor>;
+type ConnectionBuilder = auto::Builder<task::Executor>;
 
 /// For connections that may be of either version.
-static ANY: LazyLock<Settings> = LazyLock::new(settings);
+static ANY_VERSION: LazyLock<ConnectionBuilder> = LazyLock::new(new_builder);
 /// For connections whose first bytes are not HTTP/2. Detecting the version in hyper would double the read buffer for as
 /// long as the connection lasts.
-static HTTP1: LazyLock<Settings> = LazyLock::new(|| settings().http1_only());
+static HTTP1_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http1_only());
 
 /// Peeks at the first bytes of a connection; `None` when the client sends nothing in time.
-async fn detect_version(stream: &TcpStream) -> Option<&'static Settings> {
+async fn detect_version(stream: &TcpStream) -> Option<&'static ConnectionBuilder> {
     let mut prefix = [0; 4];
     let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut prefix)).await.ok()?.ok()?;
     // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
-    Some(if length < prefix.len() || prefix == *b"PRI " { &ANY } else { &HTTP1 })
+    Some(if length < prefix.len() || prefix == *b"PRI " { &ANY_VERSION } else { &HTTP1_ONLY })
 }
 
-fn settings() -> Settings {
+fn new_builder() -> ConnectionBuilder {
     let mut builder = auto::Builder::new(task::Executor);
     // hyper's `pipeline_flush` stays off: it delays a response while unread bytes follow, and so loses every refusal of
     // a request that is broken in its middle.
@@ -182,8 +182,12 @@ fn settings() -> Settings {
     builder
 }
 
-async fn connection<S>(stream: S, settings: &'static Settings, source: Option<IpAddr>, dispatcher: Arc<Dispatcher>)
-where
+async fn serve_connection<S>(
+    stream: S,
+    builder: &'static ConnectionBuilder,
+    source: Option<IpAddr>,
+    dispatcher: Arc<Dispatcher>,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let has_request = Arc::new(AtomicBool::new(false));
@@ -192,17 +196,21 @@ where
         move |request| {
             has_request.store(true, Ordering::Relaxed);
             let dispatcher = Arc::clone(&dispatcher);
-            async move { Ok::<_, Infallible>(serve(request, source, &dispatcher).await) }
+            async move { Ok::<_, Infallible>(serve_request(request, source, &dispatcher).await) }
         }
     });
-    let serving = pin!(settings.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
+    let serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
     unless_silent(serving, || has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
 }
 
 type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
 type HttpResponse = Response<Either<SlicedBody, StreamedBody>>;
 
-async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &Arc<Dispatcher>) -> HttpResponse {
+async fn serve_request(
+    request: Request<Incoming>,
+    source: Option<IpAddr>,
+    dispatcher: &Arc<Dispatcher>,
+) -> HttpResponse {
     let facts = &dispatcher.handle.facts;
     let (head, body) = request.into_parts();
     let refuse = |reply| {
@@ -216,16 +224,22 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let method = Method::parse(head.method.as_str());
-        let known = header(header::IF_NONE_MATCH);
-        if let Some(reply) =
-            Box::pin(page::answer(&facts.config.ui, &page::about(&facts.config), method, head.uri.path(), known)).await
+        let if_none_match = header(header::IF_NONE_MATCH);
+        if let Some(reply) = Box::pin(page::answer(
+            &facts.config.ui,
+            &page::about(&facts.config),
+            method,
+            head.uri.path(),
+            if_none_match,
+        ))
+        .await
         {
             return respond(answer::finish(reply, facts), wants_gzip(header(header::ACCEPT_ENCODING)));
         }
     }
     let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };
     let gzip = call.gzip;
-    let (_permit, streamed) = match receive(&mut call, body, dispatcher).await {
+    let (_permit, streamed) = match receive_body(&mut call, body, dispatcher).await {
         Ok(received) => received,
         Err(refused) => {
             let mut response = refuse(refused);
@@ -239,9 +253,9 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     let mut reply = dispatcher.serve(call).await;
     let mut stream = None;
     if let Some(source) = reply.stream.take() {
-        match open(source, streamed, &mut reply, dispatcher).await {
+        match open_stream(source, streamed, &mut reply, dispatcher).await {
             Ok(body) => stream = Some(body),
-            Err(whole) => reply = answer::finish(whole, facts),
+            Err(complete) => reply = answer::finish(complete, facts),
         }
     }
     if let Some(line) = audit {
@@ -255,7 +269,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
 }
 
 /// Reads the body into the call, or returns it if its route streams it. The permit covers the request's memory.
-async fn receive(
+async fn receive_body(
     call: &mut Call,
     body: Incoming,
     dispatcher: &Dispatcher,
@@ -274,14 +288,14 @@ async fn receive(
         }
     };
     if !body.is_end_stream() {
-        call.body = read(body, kind, facts).await?;
+        call.body = read_body(body, kind, facts).await?;
     }
     Ok((permit, None))
 }
 
 /// Opens the streamed body of a source, or returns a whole reply. Large futures are boxed: otherwise each of thousands
 /// of waiting connections would reserve memory for them.
-async fn open(
+async fn open_stream(
     source: Source,
     streamed: Option<Incoming>,
     reply: &mut Reply,
@@ -289,7 +303,7 @@ async fn open(
 ) -> Result<StreamedBody, Reply> {
     let permits = dispatcher.quota.stream(&source)?;
     // The body owns this closure, and so holds the permits until the stream ends.
-    let boxed = move |never: Infallible| {
+    let hold_permits = move |never: Infallible| {
         let _held = &permits;
         match never {}
     };
@@ -297,28 +311,30 @@ async fn open(
         Source::Log { level, json, call } => {
             let lines = dispatcher.monitor.listen(level, json);
             lines
-                .map(|lines| AuthorizedBody::new(lines, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+                .map(|lines| {
+                    AuthorizedBody::new(lines, Arc::clone(dispatcher), call).map_err(hold_permits).boxed_unsync()
+                })
                 .map_err(|error| Reply::text(429, error.to_string()))
         }
         Source::Figures(call) => {
-            let figures = MetricsStream::follow(Arc::clone(&dispatcher.handle));
-            Ok(AuthorizedBody::new(figures, Arc::clone(dispatcher), call).map_err(boxed).boxed_unsync())
+            let metrics = MetricsStream::follow(Arc::clone(&dispatcher.handle));
+            Ok(AuthorizedBody::new(metrics, Arc::clone(dispatcher), call).map_err(hold_permits).boxed_unsync())
         }
         Source::Watch(subscription) => {
             let events = watch::open(dispatcher, *subscription);
             events
-                .map(|events| events.map_err(boxed).boxed_unsync())
+                .map(|events| events.map_err(hold_permits).boxed_unsync())
                 .map_err(|error| Reply::text(429, error.to_string()))
         }
         Source::Backup(consistency, token) => {
             let (saved, archive) = Box::pin(dispatcher.save(consistency, token.reveal())).await?;
-            describe_backup(reply, saved);
+            set_backup_headers(reply, saved);
             Ok(archive.boxed_unsync())
         }
         Source::RemoteBackup(datacenter, consistency, token) => {
             let token = dispatcher.speakers.secret_for(token.reveal());
             let (saved, archive) = Box::pin(dispatcher.save_remote(&datacenter, consistency, &token)).await?;
-            describe_backup(reply, saved);
+            set_backup_headers(reply, saved);
             Ok(archive.boxed_unsync())
         }
         Source::Restore(token) => Err(match streamed {
@@ -328,23 +344,23 @@ async fn open(
     }
 }
 
-fn describe_backup(reply: &mut Reply, saved: lictor_api::rpc::Saved) {
+fn set_backup_headers(reply: &mut Reply, saved: lictor_api::rpc::Saved) {
     let empty = std::mem::replace(reply, Reply::empty(200));
     *reply = answer::read_headers(empty, saved.index, saved.known_leader, saved.last_contact_ms);
 }
 
 /// The body, or the reply to one that is too long, broken or late.
-async fn read(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply> {
-    let cap = kind.max(facts);
+async fn read_body(body: Incoming, kind: Body, facts: &Facts) -> Result<Bytes, Reply> {
+    let size_max = kind.max(facts);
     // A body that is announced as too long is refused before it arrives.
     let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    if declared > cap {
+    if declared > size_max {
         discard(body).await;
         return Err(answer::too_large(declared, kind, facts));
     }
-    match tokio::time::timeout(BODY_TIMEOUT, whole(body, cap)).await {
+    match tokio::time::timeout(BODY_TIMEOUT, whole(body, size_max)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(BodyError::TooLong)) => Err(answer::too_large(cap + 1, kind, facts)),
+        Ok(Err(BodyError::TooLong)) => Err(answer::too_large(size_max + 1, kind, facts)),
         Ok(Err(BodyError::Broken)) => Err(Reply::text(400, "the request's body is broken")),
         Err(_late) => Err(Reply::text(408, "the request's body did not come in time")),
     }
@@ -369,15 +385,15 @@ async fn discard(mut body: Incoming) {
 fn wants_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|coding| {
         let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
-        let none = weight.trim().strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0));
-        name.trim() == "gzip" && !none
+        let is_forbidden = weight.trim().strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0));
+        name.trim() == "gzip" && !is_forbidden
     })
 }
 
 /// Refuses a request that a page of another site makes through a browser.
 fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
-    let verifies = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
-    if !verifies && !head.headers.contains_key(header::ORIGIN) {
+    let verifies_host = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
+    if !verifies_host && !head.headers.contains_key(header::ORIGIN) {
         return None;
     }
     let text = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes())).unwrap_or_default();
@@ -388,7 +404,7 @@ fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
     if writes && let Some(reason) = origins.refuse(&origin, &host) {
         return Some(Reply::text(403, reason));
     }
-    if verifies && let Some(reason) = origins.refuse_host(&origin, &host) {
+    if verifies_host && let Some(reason) = origins.refuse_host(&origin, &host) {
         return Some(Reply::text(403, reason));
     }
     None

@@ -61,7 +61,7 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
         let sender = sender.clone();
         match watch.shape.is_polled() {
             true => tasks.spawn(poll(dispatcher, number, watch, sender)),
-            false => tasks.spawn(follow(dispatcher, number, watch, sender)),
+            false => tasks.spawn(watch_blocking(dispatcher, number, watch, sender)),
         };
     }
     let mut heartbeat = tokio::time::interval(HEARTBEAT);
@@ -88,8 +88,8 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
         };
         let intervals = (1 + reply.body.len() / BYTES_PER_INTERVAL).min(INTERVALS_MAX);
         if reply.status != 200 {
-            let why = String::from_utf8_lossy(&reply.body);
-            permit.send(WatchUpdate::Unavailable(format!("{}: {} {why}", watch.name, reply.status)));
+            let reason = String::from_utf8_lossy(&reply.body);
+            permit.send(WatchUpdate::Unavailable(format!("{}: {} {reason}", watch.name, reply.status)));
         } else if last.as_ref() != Some(&reply.body) {
             last = Some(reply.body.clone());
             permit.send(WatchUpdate::Answer(number, reply));
@@ -99,7 +99,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
 }
 
 /// Reads a watch as long as its stream is open.
-async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
+async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<WatchUpdate>) {
     // Changes of the whole catalog are read from the leader while there is one, since a follower may lag.
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
     let mut backoff = RETRY;

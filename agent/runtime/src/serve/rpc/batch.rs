@@ -29,14 +29,14 @@ pub(super) async fn serve(
     drop(permits.split(CALLS_MAX - requests.len()));
     let call = |(request, position)| respond(Arc::clone(connection), position, request);
     let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
-    let first = ready(&mut calls, &mut permits).await.unwrap_or_default();
+    let first = next_responses(&mut calls, &mut permits).await.unwrap_or_default();
     if calls.is_empty() {
         return Ok(Either::Left(first.into()));
     }
     let (sender, queue) = mpsc::channel(CALLS_MAX);
     task::spawn(async move {
         let rest = async {
-            while let Some(frames) = ready(&mut calls, &mut permits).await {
+            while let Some(frames) = next_responses(&mut calls, &mut permits).await {
                 let _ = sender.send(Ok(Some(frames))).await;
             }
             let _ = sender.send(Ok(None)).await;
@@ -69,7 +69,7 @@ async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> B
 }
 
 /// Waits for a call, and returns the frames of all that are done. `None` if none is left.
-async fn ready(
+async fn next_responses(
     calls: &mut FuturesUnordered<impl Future<Output = Bytes>>,
     permits: &mut OwnedSemaphorePermit,
 ) -> Option<Bytes> {
@@ -104,7 +104,7 @@ mod tests {
         let mut permits = Arc::clone(&batched).try_acquire_many_owned(3).unwrap();
         let call = async |is_done| if is_done { Bytes::from_static(b"x") } else { std::future::pending().await };
         let mut calls = [true, false, true].into_iter().map(call).collect();
-        let frames = ready(&mut calls, &mut permits).await.unwrap();
+        let frames = next_responses(&mut calls, &mut permits).await.unwrap();
         assert_eq!((&frames[..], batched.available_permits()), (&b"xx"[..], 0));
         drop(frames);
         assert_eq!(batched.available_permits(), 2);

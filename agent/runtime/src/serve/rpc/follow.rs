@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// Streams changes to an agent until it disconnects.
-pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<ChannelBody, BodyError> {
+pub(super) async fn serve(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<ChannelBody, BodyError> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     task::spawn(send_changes(stream, Arc::from(token), Arc::clone(dispatcher)));
     Ok(response)

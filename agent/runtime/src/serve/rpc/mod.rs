@@ -136,7 +136,7 @@ async fn connection(
             let connection = Arc::clone(&connection);
             // Boxed, since hyper and tokio would each copy it several times.
             Box::pin(async move {
-                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
+                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason)))
             })
         }
     });
@@ -284,7 +284,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             connection.with_leader(Either::Left(SlicedBody(connection.unary(request, body).await?.0)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
-        Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
+        Endpoint::Follow => streamed(follow::serve(body, dispatcher).await?),
         Endpoint::Subscribe { format, status } => {
             let connection = Arc::clone(connection);
             let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
@@ -308,22 +308,22 @@ impl From<BodyError> for PortError {
     }
 }
 
-fn refusal(why: &PortError) -> PortResponse {
-    let status = match why {
+fn refusal(reason: &PortError) -> PortResponse {
+    let status = match reason {
         PortError::Path(_) => StatusCode::NOT_FOUND,
         PortError::Malformed(_) => StatusCode::BAD_REQUEST,
         PortError::Unserved(_) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::FORBIDDEN,
     };
-    reply(status, why.to_string())
+    reply(status, reason.to_string())
 }
 
 /// The certificate or the settings for a new agent, or the reason for a refusal.
 fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentError>) -> PortResponse {
     match result {
         Ok(body) => reply(StatusCode::OK, body),
-        Err(EnrolmentError::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-        Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
+        Err(EnrolmentError::Unserved(reason)) => reply(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
+        Err(reason) => reply(StatusCode::FORBIDDEN, reason.to_string()),
     }
 }
 
@@ -336,7 +336,7 @@ async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Di
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
             match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
-                Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
+                Err(Failed::Refused(reason)) => reply(StatusCode::FORBIDDEN, reason),
                 Err(Failed::NotSent | Failed::Lost) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
             }
         }
@@ -364,7 +364,7 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Po
     Ok(match connection.dispatcher.save_forwarded(request, &token).await {
         Ok(Ok((saved, archive))) => backup_response(saved, archive),
         Ok(Err(denial)) => refuse_backup(denial.into(), true),
-        Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
+        Err(reason) => reply(StatusCode::OK, backup_head(Err(reason))),
     })
 }
 
