@@ -5,7 +5,7 @@
 
 use crate::answer::{Answer, Context};
 use crate::message::Question;
-use crate::rows::{Key, Loaded, RowSource};
+use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
@@ -36,7 +36,7 @@ enum Section {
 }
 
 /// An answer, and the aliases in it that are not resolved yet.
-pub(crate) struct Draft<'a> {
+pub(crate) struct PartialAnswer<'a> {
     question: &'a Question,
     settings: &'a Settings,
     now_unix: u32,
@@ -46,17 +46,17 @@ pub(crate) struct Draft<'a> {
     pub(crate) stale: bool,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> PartialAnswer<'a> {
     pub(crate) fn new(
         question: &'a Question,
         store: &Store,
-        row_source: RowSource<'_>,
+        row_origin: RowOrigin<'_>,
         settings: &'a Settings,
         now_unix: u32,
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let answer = Context { row_source, ..question.context(store, settings, now_unix, &aliases) }
+        let answer = Context { row_origin, ..question.context(store, settings, now_unix, &aliases) }
             .answer(&question.asked, rng);
         let aliases = locate(aliases.into_inner(), &answer);
         Self { question, settings, now_unix, aliases, answer, stale: question.stale }
@@ -120,7 +120,7 @@ impl<'a> Draft<'a> {
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
         let context = self.question.context(rows, self.settings, self.now_unix, &nested);
-        let records = Context { depth: alias.depth, row_source: alias.key.row_source(source, rows), ..context }
+        let records = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context }
             .follow(&alias.target, alias.ttl);
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));

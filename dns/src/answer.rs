@@ -3,7 +3,7 @@
 use crate::alias::Alias;
 use crate::message::ExtendedError;
 use crate::name::{Asked, Subject};
-use crate::rows::{Key, RowSource};
+use crate::rows::{Key, RowOrigin};
 use crate::settings::Settings;
 use crate::{authority, node, record, reverse, service};
 use hickory_proto::op::{Query, ResponseCode};
@@ -57,17 +57,17 @@ pub use AnswerLimits as Room;
 /// The inputs of an answer.
 pub(crate) struct Context<'a> {
     pub(crate) store: &'a Store,
-    pub(crate) row_source: RowSource<'a>,
+    pub(crate) row_origin: RowOrigin<'a>,
     pub(crate) settings: &'a Settings,
     /// The queried domain. Names in the answer are built under it.
     pub(crate) domain: &'a Name,
     /// The queried name. Answers preserve its case.
     pub(crate) owner: &'a Name,
-    pub(crate) kind: RecordType,
+    pub(crate) query_type: RecordType,
     /// The named port that was asked for.
     pub(crate) port: Option<&'a str>,
     /// The address of the client.
-    pub(crate) source: Option<IpAddr>,
+    pub(crate) client_address: Option<IpAddr>,
     pub(crate) limits: AnswerLimits,
     pub(crate) now_unix: u32,
     /// Number of CNAMEs that were followed to get here.
@@ -86,10 +86,10 @@ pub fn answer(
     now_unix: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    let (query, asked, source) = question;
+    let (query, asked, client_address) = question;
     let aliases = RefCell::default();
     let context = Context::new(store, settings, query, asked, limits, now_unix, &aliases);
-    Context { source, ..context }.answer(asked, rng)
+    Context { client_address, ..context }.answer(asked, rng)
 }
 
 pub(crate) fn is_arpa(name: &Name) -> bool {
@@ -108,16 +108,16 @@ impl<'a> Context<'a> {
     ) -> Self {
         let domain = asked.domain(settings);
         let owner = query.name();
-        let kind = query.query_type();
+        let query_type = query.query_type();
         Self {
             store,
-            row_source: RowSource::default(),
+            row_origin: RowOrigin::default(),
             settings,
             domain,
             owner,
-            kind,
+            query_type,
             port: None,
-            source: None,
+            client_address: None,
             limits,
             now_unix,
             depth: 0,
@@ -126,7 +126,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn answer(&self, asked: &Asked, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-        match (&asked.subject, self.kind) {
+        match (&asked.subject, self.query_type) {
             (_, RecordType::AXFR | RecordType::IXFR) => Answer::empty(ResponseCode::NotImp, false),
             (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
             (Subject::Reverse(address), _) => reverse::reverse(self, *address),
@@ -143,7 +143,7 @@ impl<'a> Context<'a> {
             Subject::Address(address) => self.address(*address),
             Subject::Virtual(name) => self.virtual_address(name, asked),
             // The name is in another datacenter, but the rows are not from there: that datacenter is unknown.
-            _ if asked.elsewhere.as_deref() != self.row_source.requested => self.nx_domain(),
+            _ if asked.elsewhere.as_deref() != self.row_origin.requested => self.nx_domain(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
             Subject::Port { name, tag, port } => {
@@ -167,12 +167,12 @@ impl<'a> Context<'a> {
 
     /// The datacenter that the rows are from.
     pub(crate) fn datacenter(&self) -> &'a str {
-        self.row_source.provenance.map_or(&self.settings.datacenter, |from| from.datacenter)
+        self.row_origin.provenance.map_or(&self.settings.datacenter, |from| from.datacenter)
     }
 
     /// Whether the rows are shown with their WAN addresses.
     pub(crate) fn translates(&self) -> bool {
-        self.row_source.provenance.is_some_and(|from| from.translate)
+        self.row_origin.provenance.is_some_and(|from| from.translate)
     }
 
     /// NXDOMAIN.
@@ -214,7 +214,7 @@ impl<'a> Context<'a> {
     /// section.
     fn address(&self, address: IpAddr) -> Answer {
         let record = record::address_record(self.owner.clone(), self.settings.node_ttl(), address);
-        if record::wants(self.kind, address) {
+        if record::wants(self.query_type, address) {
             Answer { answers: vec![record], ..self.no_error() }
         } else {
             Answer { additionals: vec![record], ..self.no_error() }
@@ -240,7 +240,7 @@ impl<'a> Context<'a> {
             return Vec::new();
         }
         let is_missing =
-            |key: &Key| key.datacenter.as_deref() != self.row_source.requested || !self.store.covers(&key.scope);
+            |key: &Key| key.datacenter.as_deref() != self.row_origin.requested || !self.store.covers(&key.scope);
         if let Some(key) = asked.key(RecordType::ANY).filter(is_missing) {
             self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, depth: self.depth });
             return Vec::new();
@@ -248,7 +248,7 @@ impl<'a> Context<'a> {
         let inner = Context {
             domain: asked.domain(self.settings),
             owner: target,
-            kind: RecordType::ANY,
+            query_type: RecordType::ANY,
             port: None,
             depth: self.depth + 1,
             ..*self

@@ -1,11 +1,11 @@
 //! Bytes in, bytes out: decodes a question, gets its answer, and decides the form of the reply. Used for both UDP and
 //! TCP.
 
-use crate::alias::{Alias, Draft};
+use crate::alias::{Alias, PartialAnswer};
 use crate::answer::{Answer, Context};
 use crate::name::{Asked, Subject};
 use crate::recursion::Recursion;
-use crate::rows::{Key, Loaded, RowSource};
+use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::SizeLimits;
@@ -136,7 +136,7 @@ pub fn respond<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    respond_traced(read(message, client, settings), settings, source, rng, out).0
+    respond_with_dependencies(read(message, client, settings), settings, source, rng, out).0
 }
 
 /// Which rows a response depends on.
@@ -149,7 +149,7 @@ pub(crate) enum Dependencies {
 }
 
 /// As [`respond`] for a decoded message. Also returns what the response depends on.
-pub(crate) fn respond_traced<S: Source>(
+pub(crate) fn respond_with_dependencies<S: Source>(
     message: Read,
     settings: &Settings,
     source: &S,
@@ -175,14 +175,15 @@ pub(crate) fn respond_traced<S: Source>(
         Some(key) => match key.load(source, settings) {
             Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
             Ok(Loaded::Rows(store)) => {
-                question.report(source, &store);
-                let mut draft = Draft::new(&question, &store, key.row_source(source, &store), settings, now_unix, rng);
-                if !draft.is_complete() {
+                question.record_lookup(source, &store);
+                let mut partial =
+                    PartialAnswer::new(&question, &store, key.row_origin(source, &store), settings, now_unix, rng);
+                if !partial.is_complete() {
                     dependencies = Dependencies::Aliases;
-                    draft.load(source);
+                    partial.load(source);
                 }
-                let complete = draft.is_complete();
-                let Draft { answer, stale, .. } = draft;
+                let complete = partial.is_complete();
+                let PartialAnswer { answer, stale, .. } = partial;
                 question.stale = stale;
                 if !complete {
                     return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
@@ -219,10 +220,10 @@ pub async fn resolve<S: Source>(
     let now_unix = source.now_unix();
     if let Ok(rows) = rows {
         let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
-        question.report(source, &rows);
-        let mut draft = Draft::new(question, &rows, key.row_source(source, &rows), settings, now_unix, rng);
-        if draft.fetch(source, additionals_timeout).await.is_ok() {
-            let Draft { answer, stale, .. } = draft;
+        question.record_lookup(source, &rows);
+        let mut partial = PartialAnswer::new(question, &rows, key.row_origin(source, &rows), settings, now_unix, rng);
+        if partial.fetch(source, additionals_timeout).await.is_ok() {
+            let PartialAnswer { answer, stale, .. } = partial;
             question.stale = stale;
             return question.write_or_recurse(answer, settings, out);
         }
@@ -394,7 +395,7 @@ fn scope_to_subnet(edns: &mut Edns) {
 
 impl Question {
     /// Records whether the rows are stale. If the queried service has instances, reports the lookup to the source.
-    fn report<S: Source>(&mut self, source: &S, store: &S::Held) {
+    fn record_lookup<S: Source>(&mut self, source: &S, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
         if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) = (self.client.address, self.scope())
             && query::instances(store, &name).next().is_some()
@@ -422,8 +423,8 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        let draft = Draft::new(self, store, RowSource::default(), settings, now_unix, rng);
-        self.write_or_recurse(draft.answer, settings, out)
+        let partial = PartialAnswer::new(self, store, RowOrigin::default(), settings, now_unix, rng);
+        self.write_or_recurse(partial.answer, settings, out)
     }
 
     /// The inputs for answering from `store`.
@@ -436,12 +437,12 @@ impl Question {
     ) -> Context<'a> {
         let limits = self.size_limits(settings).answer_limits;
         let context = Context::new(store, settings, &self.query, &self.asked, limits, now_unix, aliases);
-        Context { source: self.client_address(), ..context }
+        Context { client_address: self.client_address(), ..context }
     }
 
     /// Writes an answer, unless recursors must be asked first.
     fn write_or_recurse(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
-        let answer = Recursion::of(answer, self.query.name(), &self.asked, settings)?;
+        let answer = Recursion::check_complete(answer, self.query.name(), &self.asked, settings)?;
         self.write(answer, settings, out);
         Ok(())
     }
@@ -460,11 +461,11 @@ impl Question {
     pub fn complete(
         &self,
         mut answer: Answer,
-        found: Vec<(Name, Vec<Record>)>,
+        resolved: Vec<(Name, Vec<Record>)>,
         settings: &Settings,
         out: &mut Vec<u8>,
     ) {
-        for (host, records) in found {
+        for (host, records) in resolved {
             answer.add(&host, records, &self.asked, self.edns.is_some());
         }
         self.write(answer, settings, out);

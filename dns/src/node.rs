@@ -14,15 +14,17 @@ pub(crate) fn node(context: &Context<'_>, name: &str) -> Answer {
         return if above { context.no_data() } else { context.nx_domain() };
     };
     let mut answer = context.no_error();
-    if !matches!(context.kind, RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY | RecordType::TXT)
-    {
+    if !matches!(
+        context.query_type,
+        RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY | RecordType::TXT
+    ) {
         return answer;
     }
     let ttl = context.settings.node_ttl();
-    if context.kind != RecordType::TXT {
+    if context.query_type != RecordType::TXT {
         answer.answers = own_address(context, node, ttl);
     }
-    if matches!(context.kind, RecordType::ANY | RecordType::TXT) {
+    if matches!(context.query_type, RecordType::ANY | RecordType::TXT) {
         answer.answers.extend(record::meta_records(context.owner, ttl, &node.meta));
     } else if context.settings.enable_additional_node_meta_txt {
         answer.additionals.extend(record::meta_records(context.owner, ttl, &node.meta));
@@ -33,7 +35,7 @@ pub(crate) fn node(context: &Context<'_>, name: &str) -> Answer {
 fn own_address(context: &Context<'_>, node: &Node, ttl: u32) -> Vec<Record> {
     let own = address(context, node);
     match own.parse::<IpAddr>() {
-        Ok(address) if record::wants(context.kind, address) => {
+        Ok(address) if record::wants(context.query_type, address) => {
             vec![record::address_record(context.owner.clone(), ttl, address)]
         }
         Ok(_) => Vec::new(),
@@ -48,7 +50,7 @@ pub(crate) fn address<'a>(context: &Context<'_>, node: &'a Node) -> &'a str {
 
 /// The address records of a node, for the additional section of an answer that names it.
 pub(crate) fn glue(context: &Context<'_>, owner: &Name, node: &Node, ttl: u32) -> Vec<Record> {
-    let own = address(&Context { kind: RecordType::ANY, ..*context }, node);
+    let own = address(&Context { query_type: RecordType::ANY, ..*context }, node);
     match own.parse::<IpAddr>() {
         Ok(address) => vec![record::address_record(owner.clone(), ttl, address)],
         Err(_) => Context { owner, ..*context }.alias(own, ttl),

@@ -55,7 +55,7 @@ pub(crate) fn address_record(owner: Name, ttl: u32, address: IpAddr) -> Record {
 /// Where either is possible, the IPv6 one is taken, as in Consul.
 pub(crate) fn of_family<'a>(ask: &Context<'_>, own: &'a str, tagged: impl Fn(&str) -> Option<&'a String>) -> &'a str {
     let is_set = |address: &&String| !address.is_empty();
-    let of = |v4, v6| match ask.kind {
+    let of = |v4, v6| match ask.query_type {
         RecordType::A => tagged(v4),
         RecordType::AAAA => tagged(v6),
         _ => tagged(v6).or_else(|| tagged(v4)),

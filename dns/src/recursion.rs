@@ -24,7 +24,12 @@ impl Recursion {
     ///
     /// # Errors
     /// What recursors must be asked first.
-    pub(crate) fn of(answer: Answer, name: &Name, asked: &Asked, settings: &Settings) -> Result<Answer, Self> {
+    pub(crate) fn check_complete(
+        answer: Answer,
+        name: &Name,
+        asked: &Asked,
+        settings: &Settings,
+    ) -> Result<Answer, Self> {
         if !settings.recursors.are_set() {
             return Ok(answer);
         }
@@ -40,9 +45,9 @@ impl Recursion {
         }
         let mut hosts: Vec<Name> = Vec::new();
         for target in answer.answers.iter().chain(&answer.additionals).filter_map(|record| points_to(&record.data)) {
-            let known = answer.answers.iter().chain(&answer.additionals).any(|record| record.name == *target);
-            let outside = Asked::parse(target, RecordType::A, settings).subject == Subject::Outside;
-            if outside && !known && !hosts.contains(target) && hosts.len() < HOSTS_MAX {
+            let is_resolved = answer.answers.iter().chain(&answer.additionals).any(|record| record.name == *target);
+            let is_outside = Asked::parse(target, RecordType::A, settings).subject == Subject::Outside;
+            if is_outside && !is_resolved && !hosts.contains(target) && hosts.len() < HOSTS_MAX {
                 hosts.push(target.clone());
             }
         }
@@ -57,15 +62,16 @@ impl Answer {
         if !edns {
             found.truncate(FOLLOWED_MAX);
         }
-        let names = |record: &&Record| points_to(&record.data) == Some(host);
-        let Some(pointer) = self.answers.iter().chain(&self.additionals).find(names) else { return };
+        let points_to_host = |record: &&Record| points_to(&record.data) == Some(host);
+        let Some(pointer) = self.answers.iter().chain(&self.additionals).find(points_to_host) else { return };
         if !matches!(asked.subject, Subject::Node(_)) {
             let ttl = pointer.ttl;
             for record in &mut found {
                 record.ttl = ttl;
             }
         }
-        let in_answer = matches!(pointer.data, RData::CNAME(_)) && self.answers.iter().any(|record| names(&record));
+        let in_answer =
+            matches!(pointer.data, RData::CNAME(_)) && self.answers.iter().any(|record| points_to_host(&record));
         if in_answer { self.answers.extend(found) } else { self.additionals.extend(found) }
     }
 }

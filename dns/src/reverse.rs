@@ -24,7 +24,7 @@ pub(crate) fn reverse(context: &Context<'_>, address: IpAddr) -> Answer {
     };
     match node.map(|name| (name, context.settings.node_ttl())).or_else(service) {
         None => context.nx_domain(),
-        Some((name, ttl)) if matches!(context.kind, RecordType::PTR | RecordType::ANY) => Answer {
+        Some((name, ttl)) if matches!(context.query_type, RecordType::PTR | RecordType::ANY) => Answer {
             answers: vec![Record::from_rdata(context.owner.clone(), ttl, RData::PTR(PTR(name)))],
             ..context.no_error()
         },

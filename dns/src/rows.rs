@@ -16,7 +16,7 @@ pub(crate) struct Key {
 
 /// Which datacenter a store's rows belong to.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct RowSource<'a> {
+pub(crate) struct RowOrigin<'a> {
     /// The datacenter that the query named, if it is not the local one.
     pub(crate) requested: Option<&'a str>,
     /// The datacenter that the rows came from, if it is not the local one. After a failover, it was not the one named.
@@ -33,8 +33,8 @@ pub(crate) enum Loaded<T> {
 }
 
 impl Key {
-    pub(crate) fn row_source<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> RowSource<'a> {
-        RowSource { requested: self.datacenter.as_deref(), provenance: source.provenance(rows) }
+    pub(crate) fn row_origin<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> RowOrigin<'a> {
+        RowOrigin { requested: self.datacenter.as_deref(), provenance: source.provenance(rows) }
     }
 
     fn execution(&self) -> Option<Execution> {
@@ -55,18 +55,18 @@ impl Key {
 
     /// Returns the rows if they are available without waiting.
     pub(crate) fn load<S: Source>(&self, source: &S, settings: &Settings) -> Result<Loaded<S::Held>, Unavailable> {
-        let (datacenter, own) = match &self.datacenter {
-            Some(other) => (other, None),
+        let (datacenter, local) = match &self.datacenter {
+            Some(remote_name) => (remote_name, None),
             None => match source.load(&self.scope)? {
                 // The source takes the name of the local datacenter as a request to fail over.
-                Some(own) if self.fails_over(&own) => (&settings.datacenter, Some(own)),
-                Some(own) => return Ok(Loaded::Rows(own)),
+                Some(local) if self.fails_over(&local) => (&settings.datacenter, Some(local)),
+                Some(local) => return Ok(Loaded::Rows(local)),
                 None => return Ok(Loaded::Missing),
             },
         };
         Ok(match source.load_remote(datacenter, &self.scope) {
             Ok(remote) => remote.map_or(Loaded::Missing, Loaded::Rows),
-            Err(NoDatacenter) => own.map_or(Loaded::UnknownDatacenter, Loaded::Rows),
+            Err(NoDatacenter) => local.map_or(Loaded::UnknownDatacenter, Loaded::Rows),
         })
     }
     /// Waits for the rows. `None` if the datacenter does not exist.
@@ -80,19 +80,19 @@ impl Key {
             Loaded::UnknownDatacenter => return Ok(None),
             Loaded::Missing => {}
         }
-        if let Some(other) = &self.datacenter {
-            return source.fetch_remote(other, &self.scope).await;
+        if let Some(remote_name) = &self.datacenter {
+            return source.fetch_remote(remote_name, &self.scope).await;
         }
-        let own = match source.load(&self.scope)? {
-            Some(own) => own,
+        let local = match source.load(&self.scope)? {
+            Some(local) => local,
             None => source.fetch(self.scope.clone()).await?,
         };
-        if !self.fails_over(&own) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
-            return Ok(Some(own));
+        if !self.fails_over(&local) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
+            return Ok(Some(local));
         }
         match source.fetch_remote(&settings.datacenter, &self.scope).await {
-            Err(Unavailable) if self.finds_retained(&own) => Ok(Some(own)),
-            remote => Ok(remote?.or(Some(own))),
+            Err(Unavailable) if self.finds_retained(&local) => Ok(Some(local)),
+            remote => Ok(remote?.or(Some(local))),
         }
     }
 }

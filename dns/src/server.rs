@@ -181,7 +181,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
     }
 
     /// Waits for what an answer needs, and writes the reply.
-    async fn finish(
+    async fn wait_and_respond(
         &self,
         mut question: Box<Question>,
         needs: Needs,

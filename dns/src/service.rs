@@ -45,14 +45,14 @@ fn is_healthy(settings: &Settings, instance: &Instance) -> bool {
 
 /// Selects the healthy and the retained instances. If there are none, the settings may select all that are not in
 /// maintenance.
-pub(crate) fn choose(
+pub(crate) fn select_instances(
     settings: &Settings,
     name: &str,
     candidates: impl Iterator<Item = Instance>,
 ) -> (Vec<Instance>, Option<ExtendedError>) {
     let (chosen, mut others): (Vec<_>, Vec<_>) = candidates.partition(|instance| is_included(settings, instance));
     if chosen.is_empty() && settings.unhealthy(name) == Unhealthy::All {
-        others.retain(|one| !one.checks.iter().any(|check| check.id.is_maintenance()));
+        others.retain(|instance| !instance.checks.iter().any(|check| check.id.is_maintenance()));
         return (others, Some(ExtendedError::Unhealthy));
     }
     let remark = chosen.iter().any(|instance| !is_healthy(settings, instance)).then_some(ExtendedError::Retained);
@@ -67,7 +67,7 @@ fn answer_with_healthy(
 ) -> Answer {
     let mut candidates = candidates.peekable();
     let exists = candidates.peek().is_some();
-    let (mut chosen, remark) = choose(context.settings, name, candidates);
+    let (mut chosen, remark) = select_instances(context.settings, name, candidates);
     if chosen.is_empty() {
         return if exists && context.settings.unhealthy(name) == Unhealthy::Empty {
             context.no_data()
@@ -76,7 +76,7 @@ fn answer_with_healthy(
         };
     }
     let ttl = ttl(context, name);
-    let answer = if arrange(context, &mut chosen, rng) {
+    let answer = if sort_by_preference(context, &mut chosen, rng) {
         // An RNG that always returns 0 preserves the order.
         answer(context, &mut chosen, ttl, &mut |_| 0)
     } else {
@@ -89,14 +89,14 @@ fn answer_with_healthy(
 fn ttl(context: &Context<'_>, service: &str) -> u32 {
     let ttl = context.settings.service_ttl(service);
     // Ages are recorded by name, for this datacenter.
-    if ttl == 0 || !context.settings.adaptive_ttl || context.row_source.provenance.is_some() {
+    if ttl == 0 || !context.settings.adaptive_ttl || context.row_origin.provenance.is_some() {
         return ttl;
     }
     ttl.min(context.settings.ages.of(service, query::service_index(context.store, service), context.now_unix))
 }
 
 /// Sorts instances by weight and proximity. Returns `false`, and does nothing, if neither applies.
-fn arrange(context: &Context<'_>, instances: &mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> bool {
+fn sort_by_preference(context: &Context<'_>, instances: &mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> bool {
     let near = &context.settings.near;
     if *near == Near::Any && !order::are_weighted(instances) {
         return false;
@@ -115,7 +115,7 @@ pub(crate) fn prepared(context: &Context<'_>, name: &str, rng: &mut impl FnMut(u
     let execution = Execution {
         name: name.to_owned(),
         agent: context.settings.node.clone(),
-        source: context.source,
+        source: context.client_address,
         seed: rng(u64::MAX),
         ..Execution::default()
     };
@@ -133,7 +133,7 @@ fn answer(context: &Context<'_>, instances: &mut [Instance], ttl: u32, rng: &mut
     if instances.is_empty() {
         return context.nx_domain();
     }
-    let answer = if context.kind == RecordType::SRV {
+    let answer = if context.query_type == RecordType::SRV {
         srv_records(context, instances, ttl, rng)
     } else {
         address_records(context, instances, ttl, rng)
@@ -170,7 +170,7 @@ enum Endpoint<'a> {
     /// The address that its node's name resolves to.
     Node(IpAddr),
     /// Any other IP address.
-    Own(IpAddr),
+    Other(IpAddr),
     Host(&'a str),
     Nowhere,
 }
@@ -184,10 +184,10 @@ fn endpoint<'a>(context: &Context<'_>, instance: &'a Instance) -> Endpoint<'a> {
     match (own, own.parse::<IpAddr>(), node_address.parse::<IpAddr>()) {
         // The node's name resolves only to the node's own address.
         ("", _, Ok(address)) if node_address == node.address => Endpoint::Node(address),
-        ("", _, Ok(address)) => Endpoint::Own(address),
+        ("", _, Ok(address)) => Endpoint::Other(address),
         ("", ..) if node_address.is_empty() => Endpoint::Nowhere,
         ("", ..) => Endpoint::Host(node_address),
-        (_, Ok(address), _) => Endpoint::Own(address),
+        (_, Ok(address), _) => Endpoint::Other(address),
         // A service whose address is the very name that was asked for would lead back here forever.
         (host, _, Ok(address)) if record::host_name(host).is_some_and(|name| name == *context.owner) => {
             Endpoint::Node(address)
@@ -216,8 +216,8 @@ fn address_records(
         && let Some(instance) = take_random(&mut rest, rng)
     {
         match endpoint(context, instance) {
-            Endpoint::Node(address) | Endpoint::Own(address) => {
-                if record::wants(context.kind, address) && seen.insert(address) {
+            Endpoint::Node(address) | Endpoint::Other(address) => {
+                if record::wants(context.query_type, address) && seen.insert(address) {
                     answer.answers.push(record::address_record(context.owner.clone(), ttl, address));
                 }
             }
@@ -294,7 +294,7 @@ fn target<'a>(
             let additionals = if is_new { node::glue(context, &name, &instance.node, ttl) } else { Vec::new() };
             Some((name, additionals))
         }
-        Endpoint::Own(address) => {
+        Endpoint::Other(address) => {
             let name = record::address_name(address, datacenter, context.domain)?;
             let is_new = added.addresses.insert(address);
             let additionals = is_new.then(|| record::address_record(name.clone(), ttl, address));

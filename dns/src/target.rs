@@ -48,7 +48,7 @@ impl Target {
         let port = |instance: &Instance| service::port(self.port.as_deref(), instance);
         let has_tag = |instance: &Instance| self.tag.as_ref().is_none_or(|tag| service::has_tag(instance, tag));
         let candidates = instances.filter(|instance| port(instance).is_some() && has_tag(instance));
-        let (chosen, _) = service::choose(settings, &self.service, candidates);
+        let (chosen, _) = service::select_instances(settings, &self.service, candidates);
         chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
     }
 }

@@ -40,7 +40,7 @@ impl SizeLimits {
         transport: Transport,
         answer_max: Option<usize>,
         edns: Option<&Edns>,
-        kind: RecordType,
+        query_type: RecordType,
         settings: &Settings,
     ) -> Self {
         let udp = transport == Transport::Udp;
@@ -50,7 +50,7 @@ impl SizeLimits {
         let answers_max = if is_plain_udp {
             settings.udp_answer_limit.clamp(1, UDP_PLAIN_ANSWERS)
         } else {
-            size_max / if kind == RecordType::SRV { SRV_MIN } else { ANSWER_MIN }
+            size_max / if query_type == RecordType::SRV { SRV_MIN } else { ANSWER_MIN }
         };
         // One more than may be sent is enough to know that something was cut off.
         let answer_limits = AnswerLimits { answers_max: answers_max + 1, edns: edns.is_some() };

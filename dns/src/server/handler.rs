@@ -63,11 +63,13 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
-        let (outcome, _) = message::respond_traced(read, &settings, &*shared.source, random, &mut response);
+        let (outcome, _) = message::respond_with_dependencies(read, &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {
             match shared.try_permit(&question, &needs) {
                 // Boxed, so that the future that is allocated for every request stays small.
-                Some(permit) => Box::pin(shared.finish(question, needs, permit, &settings, &mut response)).await,
+                Some(permit) => {
+                    Box::pin(shared.wait_and_respond(question, needs, permit, &settings, &mut response)).await
+                }
                 None => question.give_up(needs, &settings, &mut response),
             }
         }

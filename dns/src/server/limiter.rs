@@ -21,10 +21,10 @@ struct Window {
 }
 
 impl Limiter {
-    /// Maximum size in bytes of the reply to a query of `question` bytes. `rate` is the number of replies a second for
+    /// Maximum size in bytes of the reply to a query of `query_size` bytes. `rate` is the number of replies a second for
     /// each network; 0 means no limit. Above the rate, a reply is no larger than its query, and a real client retries
     /// over TCP.
-    pub(super) fn answer_max(&self, rate: u32, client: IpAddr, question: usize, now_unix: u32) -> Option<usize> {
+    pub(super) fn answer_max(&self, rate: u32, client: IpAddr, query_size: usize, now_unix: u32) -> Option<usize> {
         if rate == 0 {
             return None;
         }
@@ -46,7 +46,7 @@ impl Limiter {
                 false
             }
         };
-        Some(if is_over { question } else { question * AMPLIFICATION })
+        Some(if is_over { query_size } else { query_size * AMPLIFICATION })
     }
 }
 

@@ -10,7 +10,7 @@ use trust_dns_server::server::{ResponseHandler, ResponseInfo};
 use trust_dns_server::zone_handler::MessageResponse;
 
 /// Size in bytes at which responses are sent, even if further queries have arrived.
-const FULL: usize = 64 << 10;
+const FLUSH_SIZE: usize = 64 << 10;
 
 /// Unsent responses, each prefixed with its length. Clones share one buffer.
 #[derive(Clone, Default)]
@@ -25,7 +25,7 @@ impl Outbox {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.buffer().len() >= FULL
+        self.buffer().len() >= FLUSH_SIZE
     }
 
     pub(super) fn take(&self) -> Vec<u8> {

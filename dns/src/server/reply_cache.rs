@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Maximum number of cached queries.
-const QUESTIONS_MAX: usize = 256;
+const QUERIES_MAX: usize = 256;
 /// Maximum number of replies to one question.
 const REPLIES_MAX: u64 = 16;
 /// Maximum size of a cached reply, in bytes.
@@ -63,11 +63,9 @@ impl ReplyCache {
             return message::respond(message, client, settings, source, rng, out);
         }
         self.expire(settings, source.now_unix());
-        let (id, question) = message.split_at(ID_LEN);
-        let cached = self
-            .replies
-            .get_mut(question)
-            .filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
+        let (id, key) = message.split_at(ID_LEN);
+        let cached =
+            self.replies.get_mut(key).filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
         let next_choice = match cached {
             Some(cached) if cached.encoded.len() == cached.variants => {
                 if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) =
@@ -103,19 +101,19 @@ impl ReplyCache {
             (Some(_), _) => rng(bound),
         };
         let read = message::read(message, client, settings);
-        let (outcome, dependencies) = message::respond_traced(read, settings, source, &mut random, out);
+        let (outcome, dependencies) = message::respond_with_dependencies(read, settings, source, &mut random, out);
         if dependencies == Dependencies::Aliases {
             // The version of the question's own scope would not show a change of the other names.
-            self.replies.remove(question);
+            self.replies.remove(key);
             return outcome;
         }
         // A reply that used no random number has only one variant.
         let (bound, first_choice) = first_random.unwrap_or((1, 0));
         if matches!(outcome, Outcome::Replied) && bound <= REPLIES_MAX && out.len() <= REPLY_MAX {
             if next_choice.is_some() {
-                self.replies.entry(question.into()).and_modify(|cached| cached.encoded.push(out.clone()));
-            } else if let Read::Ask(asked) = message::read(message, client, settings) {
-                self.start_collecting(question, asked.scope(), source, bound, first_choice + 1);
+                self.replies.entry(key.into()).and_modify(|cached| cached.encoded.push(out.clone()));
+            } else if let Read::Ask(question) = message::read(message, client, settings) {
+                self.start_collecting(key, question.scope(), source, bound, first_choice + 1);
             }
         }
         outcome
@@ -135,18 +133,18 @@ impl ReplyCache {
     /// version that is read here.
     fn start_collecting<S: Source>(
         &mut self,
-        question: &[u8],
+        key: &[u8],
         scope: Option<Scope>,
         source: &S,
         bound: u64,
         first_choice: u64,
     ) {
         let Some(version) = version(source, scope.as_ref()) else { return };
-        if self.replies.len() < QUESTIONS_MAX || self.replies.contains_key(question) {
+        if self.replies.len() < QUERIES_MAX || self.replies.contains_key(key) {
             let variants = usize::try_from(bound).unwrap_or(1);
             let replies =
                 Replies { scope, version, encoded: Vec::new(), variants, first_choice, next: 0, clients: Vec::new() };
-            self.replies.insert(question.into(), replies);
+            self.replies.insert(key.into(), replies);
         }
     }
 }

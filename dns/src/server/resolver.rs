@@ -41,7 +41,7 @@ const IN_FLIGHT_PRUNE_AT: usize = 256;
 
 /// The cache key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Key {
+struct CacheKey {
     query: Query,
     /// Recursion desired, checking disabled, authentic data, DNSSEC.
     flags: [bool; 4],
@@ -52,7 +52,7 @@ struct Key {
     servers: Vec<SocketAddr>,
 }
 
-impl Key {
+impl CacheKey {
     fn new(message: &Message, transport: Transport, servers: &[SocketAddr]) -> Option<Self> {
         let metadata = message.metadata;
         let edns = message.edns.as_ref();
@@ -112,9 +112,9 @@ type InFlight = OnceCell<Option<Arc<Message>>>;
 /// See the module documentation. Clones share one cache.
 #[derive(Clone, Debug)]
 pub(super) struct Resolver {
-    cache: Arc<Mutex<HashMap<Key, CachedReply>>>,
+    cache: Arc<Mutex<HashMap<CacheKey, CachedReply>>>,
     /// Equal queries share one request. This also ends a forwarding loop through a recursor that forwards back to us.
-    in_flight: Arc<Mutex<HashMap<Key, Weak<InFlight>>>>,
+    in_flight: Arc<Mutex<HashMap<CacheKey, Weak<InFlight>>>>,
     slots: Arc<Slots>,
     failover: Arc<Failover>,
 }
@@ -131,7 +131,7 @@ impl Default for Resolver {
 }
 
 impl Resolver {
-    fn cache(&self) -> MutexGuard<'_, HashMap<Key, CachedReply>> {
+    fn cache(&self) -> MutexGuard<'_, HashMap<CacheKey, CachedReply>> {
         lock(&self.cache)
     }
 
@@ -143,12 +143,15 @@ impl Resolver {
         settings: &settings::Recursors,
         now: u32,
     ) -> Option<Message> {
-        let key = Key::new(message, transport, &settings.servers)?;
-        let last = self.cache().get(&key).filter(|cached| cached.cached_at <= now).cloned();
-        if let Some(last) = last.as_ref().filter(|last| now < last.expires_at.max(last.retry_at)) {
-            return Some(last.at(now));
+        let key = CacheKey::new(message, transport, &settings.servers)?;
+        let cached_reply = self.cache().get(&key).filter(|cached| cached.cached_at <= now).cloned();
+        if let Some(cached_reply) =
+            cached_reply.as_ref().filter(|cached_reply| now < cached_reply.expires_at.max(cached_reply.retry_at))
+        {
+            return Some(cached_reply.at(now));
         }
-        let Some(stale) = last.filter(|last| now < last.expires_at.saturating_add(STALE_MAX)) else {
+        let Some(stale) = cached_reply.filter(|cached_reply| now < cached_reply.expires_at.saturating_add(STALE_MAX))
+        else {
             return self.refresh(key, message, settings, now).await;
         };
         let mut refresh = Box::pin({
@@ -174,7 +177,13 @@ impl Resolver {
     }
 
     /// Queries the recursors and caches the reply.
-    async fn refresh(&self, key: Key, message: &Message, settings: &settings::Recursors, now: u32) -> Option<Message> {
+    async fn refresh(
+        &self,
+        key: CacheKey,
+        message: &Message,
+        settings: &settings::Recursors,
+        now: u32,
+    ) -> Option<Message> {
         let shared_query = self.shared_query(&key);
         let transport = key.transport;
         let run = || async move {
@@ -185,16 +194,16 @@ impl Resolver {
         Some((**reply).clone())
     }
 
-    /// The records that lead to the addresses of a host, for a query of type `kind`. The second family is looked up only
+    /// The records that lead to the addresses of a host, for a query of type `query_type`. The second family is looked up only
     /// if the host has no address of the first.
     pub(super) async fn addresses(
         &self,
         host: &Name,
-        kind: RecordType,
+        query_type: RecordType,
         settings: &settings::Recursors,
         now: u32,
     ) -> Vec<Record> {
-        let families: &[RecordType] = match kind {
+        let families: &[RecordType] = match query_type {
             RecordType::A => &[RecordType::A],
             // Consul gives the IPv4 addresses for every type.
             RecordType::AAAA => &[RecordType::AAAA, RecordType::A],
@@ -216,13 +225,13 @@ impl Resolver {
     async fn look_up(
         &self,
         host: &Name,
-        kind: RecordType,
+        query_type: RecordType,
         settings: &settings::Recursors,
         now: u32,
     ) -> Option<Vec<Record>> {
         let mut message = Message::query();
         message.metadata.recursion_desired = true;
-        message.add_query(Query::query(host.clone(), kind));
+        message.add_query(Query::query(host.clone(), query_type));
         let mut reply = self.query(&message, Transport::Udp, settings, now).await;
         if reply.as_ref().is_some_and(|reply| reply.metadata.truncation) {
             reply = self.query(&message, Transport::Tcp, settings, now).await;
@@ -230,7 +239,7 @@ impl Resolver {
         reply.map(|reply| reply.answers)
     }
 
-    fn shared_query(&self, key: &Key) -> Arc<InFlight> {
+    fn shared_query(&self, key: &CacheKey) -> Arc<InFlight> {
         let mut in_flight = lock(&self.in_flight);
         if let Some(shared_query) = in_flight.get(key).and_then(Weak::upgrade) {
             return shared_query;
@@ -243,7 +252,7 @@ impl Resolver {
         shared_query
     }
 
-    fn insert(&self, key: Key, reply: &Arc<Message>, now: u32) {
+    fn insert(&self, key: CacheKey, reply: &Arc<Message>, now: u32) {
         let cache_ttl = cache_ttl(reply);
         let mut cache = self.cache();
         if cache_ttl == 0 {

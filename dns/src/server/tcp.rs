@@ -82,7 +82,7 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
     handler: &Handler<S, F>,
 ) {
     let mut stream = BufReader::new(stream);
-    let mut question = Vec::new();
+    let mut query = Vec::new();
     let outbox = Outbox::default();
     loop {
         // The responses to pipelined queries share one write.
@@ -92,11 +92,11 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
         }
         let read = async {
             let length = stream.read_u16().await?;
-            question.resize(length.into(), 0);
-            stream.read_exact(&mut question).await
+            query.resize(length.into(), 0);
+            stream.read_exact(&mut query).await
         };
         let Ok(Ok(_)) = timeout(IDLE_TIMEOUT, read).await else { return };
-        let mut handling = pin!(handler.handle_message(&question, from, outbox.clone()));
+        let mut handling = pin!(handler.handle_message(&query, from, outbox.clone()));
         if poll_immediate(&mut handling).await.is_none() {
             // Earlier responses must not wait for this one.
             let (sent, ()) = join(send(&mut stream, &outbox.take()), handling).await;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Maximum size of a question over UDP, in bytes.
-const QUESTION_MAX: usize = 4096;
+const QUERY_SIZE_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
 const REPLY_CAPACITY_MAX: usize = 4096;
 /// The socket's read timeout. Only after it does a thread poll both the socket and the stop pipe, so that a busy thread
@@ -100,7 +100,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         let start = shared.source.moment();
         self.runtime.spawn(async move {
             let mut out = Vec::new();
-            shared.finish(question, needs, permit, &settings, &mut out).await;
+            shared.wait_and_respond(question, needs, permit, &settings, &mut out).await;
             os::try_send(&socket, &out, &peer);
             shared.source.answered(1, start);
         });
@@ -110,22 +110,22 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
     /// Answers queries until the server stops.
     pub(super) fn run(mut self) {
         let mut batch_io = BatchIo::new(&self.socket);
-        let mut questions = vec![[0u8; QUESTION_MAX]; BatchIo::CAPACITY];
+        let mut queries = vec![[0u8; QUERY_SIZE_MAX]; BatchIo::CAPACITY];
         let mut replies: Vec<Vec<u8>> = vec![Vec::new(); BatchIo::CAPACITY];
         let mut received: Vec<(usize, Peer)> = Vec::with_capacity(BatchIo::CAPACITY);
         let mut recipients: Vec<Peer> = Vec::with_capacity(BatchIo::CAPACITY);
         while !self.stopped() {
             received.clear();
-            if let Err(error) = batch_io.receive(&self.socket, &mut questions, &mut received) {
+            if let Err(error) = batch_io.receive(&self.socket, &mut queries, &mut received) {
                 self.wait_after(error);
                 continue;
             }
             let start = self.shared.source.moment();
             let settings = (self.shared.settings)();
             recipients.clear();
-            for ((length, peer), question) in received.iter().zip(&questions) {
-                let Some(question) = question.get(..*length) else { continue };
-                if self.answer(&settings, question, *peer, &mut replies[recipients.len()]) {
+            for ((length, peer), query) in received.iter().zip(&queries) {
+                let Some(query) = query.get(..*length) else { continue };
+                if self.answer(&settings, query, *peer, &mut replies[recipients.len()]) {
                     recipients.push(*peer);
                 }
             }
