@@ -136,7 +136,9 @@ pub fn respond<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    respond_with_dependencies(read(message, client, settings), settings, source, rng, out).0
+    let decoded = read(message, client, settings);
+    let (outcome, _) = respond_with_dependencies(decoded, settings, source, rng, out);
+    outcome
 }
 
 /// Which rows a response depends on.
@@ -262,7 +264,8 @@ pub fn finish(
 
 /// Decodes a message. Never panics, and allocates in proportion to the message only.
 pub fn read(message: &[u8], client: impl Into<Client>, settings: &Settings) -> Read {
-    match decode_checked(message, || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1)) {
+    let decode = || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1);
+    match decode_checked(message, decode) {
         Ok(Message { metadata, mut queries, edns, .. }) => {
             read_decoded(metadata, queries.remove(0), edns.as_ref(), client.into(), settings)
         }

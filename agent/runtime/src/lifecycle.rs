@@ -77,7 +77,8 @@ impl ManagedAgent {
     /// Performs reloads until the agent ends or `external` completes. A reload in progress is finished first.
     pub(crate) async fn run_until<T>(&mut self, external: impl Future<Output = T>) -> Wakeup<T> {
         let Self { config, running, reloader, .. } = self;
-        let (mut external, mut poll_files) = (std::pin::pin!(external), tokio::time::interval(reload::POLL_INTERVAL));
+        let mut external = std::pin::pin!(external);
+        let mut poll_files = tokio::time::interval(reload::POLL_INTERVAL);
         loop {
             tokio::select! {
                 value = &mut external => return Wakeup::External(value),

@@ -45,8 +45,12 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
     /// Decodes and handles one message of a connection.
     pub(super) async fn handle_message(&self, message: &[u8], client: SocketAddr, outbox: Outbox) {
         match message::decode_checked(message, || Request::from_bytes(message.to_vec(), client, Protocol::Tcp).ok()) {
-            Ok(request) => _ = self.handle_request::<_, TokioTime>(&request, outbox).await,
-            Err(rejection) => _ = self.reject(rejection, client, outbox).await,
+            Ok(request) => {
+                self.handle_request::<_, TokioTime>(&request, outbox).await;
+            }
+            Err(rejection) => {
+                self.reject(rejection, client, outbox).await;
+            }
         }
     }
 

@@ -152,7 +152,8 @@ impl ReplyCache {
 /// The current version of a scope's rows; `None` if replies from them must not be cached.
 fn version<S: Source>(source: &S, scope: Option<&Scope>) -> Option<u64> {
     let Some(scope) = scope else { return Some(0) };
-    source.version(&source.load(scope).ok()??)
+    let Ok(Some(rows)) = source.load(scope) else { return None };
+    source.version(&rows)
 }
 
 /// Whether a query has no EDNS options, which would make its reply depend on the client.

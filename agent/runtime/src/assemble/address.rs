@@ -32,8 +32,12 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
             rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
         }) {
             // The name server may come with DHCP too.
-            let is_overdue = || address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL;
-            if is_usable(&config).await.unwrap_or_else(|| !address.is_loopback() && is_overdue()) {
+            let is_reachable = match is_usable(&config).await {
+                Some(is_usable) => is_usable,
+                None if address.is_loopback() => false,
+                None => address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL,
+            };
+            if is_reachable {
                 return Ok(config);
             }
             tracing::warn!(

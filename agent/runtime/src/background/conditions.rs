@@ -63,7 +63,7 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
 
 /// After a lost response, finds out whether only large ones are lost.
 async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
-    let mut suspect = None;
+    let mut suspect: Option<std::net::SocketAddr> = None;
     loop {
         if suspect.is_none() {
             dispatcher.client.response_lost.notified().await;
@@ -73,7 +73,8 @@ async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
         let probes = servers.iter().map(|server| dispatcher.client.loses_large_packets(*server));
         let found = servers.iter().zip(join_all(probes).await).find_map(|(server, loses)| loses.then_some(*server));
         // A single failure may be a pause of the server, so it takes two in a row.
-        let confirmed = std::mem::replace(&mut suspect, found).and(found);
+        let confirmed = if suspect.is_some() { found } else { None };
+        suspect = found;
         let detail =
             confirmed.map(|server| format!("the server at {server} responds to small requests, but not to large ones"));
         let condition = detail.map(|detail| Condition::new(ConditionKind::LargePackets, detail));

@@ -17,7 +17,8 @@ pub async fn run(handle: Arc<Handle>) {
         tokio::time::sleep(Duration::from_millis(step - clock::unix_ms() % step)).await;
         handle.meter.record_contacts(&handle.view.load());
         let next = clock::unix_ms() / length;
-        if std::mem::replace(&mut current, next) != next {
+        if next != current {
+            current = next;
             handle.meter.turn(next * length);
         }
     }

@@ -158,9 +158,9 @@ fn line<T>(name: &str, row: &Row<T>, tags: Option<&[String]>, value: &str) -> St
     let sanitize = |text: &str| text.replace([':', '|', '@', ' ', '\n', ','], "_");
     let mut line = sanitize(name);
     let Some(configured_tags) = tags else {
-        row.labels.iter().filter(|(_, label)| !label.is_empty()).for_each(|(_, label)| {
+        for (_, label) in row.labels.iter().filter(|(_, label)| !label.is_empty()) {
             let _ = write!(line, ".{}", sanitize(label));
-        });
+        }
         return format!("{line}:{value}");
     };
     let labels = row.labels.iter().map(|(label, value)| format!("{label}:{}", sanitize(value)));

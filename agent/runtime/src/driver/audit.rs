@@ -39,9 +39,12 @@ impl<'a> AuditRecord<'a> {
     pub(crate) async fn finish(mut self, reply: &Reply) {
         self.line.record(reply);
         // Some routes refuse a token with 500. It stays unknown even if it has arrived since.
-        self.unresolved.take_if(|_| {
-            matches!(reply.status, 403 | 500) && reply.body.ends_with(TokenError::Unknown.to_string().as_bytes())
-        });
+        if self.unresolved.is_some()
+            && matches!(reply.status, 403 | 500)
+            && reply.body.ends_with(TokenError::Unknown.to_string().as_bytes())
+        {
+            self.unresolved = None;
+        }
         let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
         if let Some(secret) = self.unresolved.as_ref().filter(|_| self.is_forwardable && token_accepted)
             && let Some(caller) = Box::pin(authorize::identify_at_leader(self.host, secret)).await

@@ -194,8 +194,12 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
             Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
                 match hub.wait(waiter, &mut answers) {
-                    Ok(()) => drop(waiters.insert(id, sender)),
-                    Err(full) => drop(sender.send(Err(full))),
+                    Ok(()) => {
+                        waiters.insert(id, sender);
+                    }
+                    Err(full) => {
+                        let _ = sender.send(Err(full));
+                    }
                 }
             }
             Ok(Message::Cancel(id)) => {

@@ -65,7 +65,9 @@ impl RateLimiter {
     pub fn set(&self, limits: RateLimits) {
         if **self.limits.load() != limits {
             self.limits.store(limits.into());
-            [&self.reads, &self.writes, &self.forwarded].iter().for_each(|schedule| schedule.free_at.store(0, Relaxed));
+            for schedule in [&self.reads, &self.writes, &self.forwarded] {
+                schedule.free_at.store(0, Relaxed);
+            }
         }
     }
 

@@ -26,11 +26,14 @@ type Lookup = watch::Receiver<Option<Addresses>>;
 
 /// The addresses of a host; an empty one is this machine. Fails with `EAGAIN` if other names hold all threads for `wait`.
 pub(crate) async fn lookup(host: &str, port: u16, wait: Duration) -> Addresses {
-    if let Ok(ip) = if host.is_empty() { "127.0.0.1" } else { host }.parse() {
+    let host = if host.is_empty() { "127.0.0.1" } else { host };
+    if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     let mut found = Box::pin(SYSTEM.resolve(host, wait)).await?;
-    found.iter_mut().for_each(|address| address.set_port(port));
+    for address in &mut found {
+        address.set_port(port);
+    }
     Ok(found)
 }
 

@@ -46,12 +46,15 @@ impl UnfinishedPrograms {
 }
 
 /// Records its program, if it still has one when it is dropped.
-struct RunGuard<'a>(&'a UnfinishedPrograms, Option<Program>);
+struct RunGuard<'a> {
+    unfinished: &'a UnfinishedPrograms,
+    program: Option<Program>,
+}
 
 impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
-        let mut programs = self.0.lock();
-        programs.extend(self.1.take());
+        let mut programs = self.unfinished.lock();
+        programs.extend(self.program.take());
         if programs.len() > UNFINISHED_MAX {
             programs.pop_front();
         }
@@ -96,14 +99,14 @@ async fn exec(
     let created = docker.send(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
     let created = read_json(created).await?;
     let id = created["Id"].as_str().ok_or("the answer names no program")?;
-    let mut guard = RunGuard(unfinished, Some(Program { command, id: id.to_owned() }));
+    let mut guard = RunGuard { unfinished, program: Some(Program { command, id: id.to_owned() }) };
     let started = docker.send(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
         read_json(started).await?;
         return Err("the program was not started".into());
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
-    guard.1 = None;
+    guard.program = None;
     let ended = read_json(docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))

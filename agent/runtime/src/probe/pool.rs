@@ -67,7 +67,9 @@ impl<T> Pool<T> {
 
     pub(super) fn expire(&self, now: Instant) {
         let mut idle = self.idle();
-        idle.items.values_mut().for_each(|items| items.retain(|(_, until)| now < *until));
+        for items in idle.items.values_mut() {
+            items.retain(|(_, until)| now < *until);
+        }
         idle.items.retain(|_, items| !items.is_empty());
         idle.count = idle.items.values().map(VecDeque::len).sum();
     }

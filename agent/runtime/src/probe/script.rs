@@ -30,8 +30,13 @@ pub(super) async fn run(
         Err(error) => return not_started(error),
     };
     let outcome = supervise(child, group, output, limit, output_max, stopped).await;
-    let exited = matches!(outcome, Outcome::Exited { .. });
-    error_pipe.filter(|_| exited).and_then(ExecErrorPipe::read).map_or(outcome, not_started)
+    // The helper that execs the program exits if it cannot, and leaves the reason in the pipe.
+    if matches!(outcome, Outcome::Exited { .. })
+        && let Some(error) = error_pipe.and_then(ExecErrorPipe::read)
+    {
+        return not_started(error);
+    }
+    outcome
 }
 
 type Started = (tokio::process::Child, Group, OutputPipe, Option<ExecErrorPipe>);

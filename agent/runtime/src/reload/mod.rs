@@ -110,7 +110,9 @@ impl Reloadable {
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
             Ok((config, reloaded)) => match self.apply(&config, &sources.options(&config)).await {
                 Ok(()) => {
-                    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+                    for warning in &config.warnings {
+                        tracing::warn!("{warning}");
+                    }
                     tracing::info!("configuration reloaded; changed: [{}]", reloaded.applied.join(", "));
                     reloaded
                 }

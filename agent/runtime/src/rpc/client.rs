@@ -174,9 +174,8 @@ impl Client {
     pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
         let Ok(ServerConnection { mut sender, paths, .. }) = self.connect(to).await else { return false };
         let echo = async {
-            whole(post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?.into_body(), MESSAGE_MAX)
-                .await
-                .ok()
+            let response = post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?;
+            whole(response.into_body(), MESSAGE_MAX).await.ok()
         };
         paths.serve(rpc::ECHO) && tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
     }
@@ -203,12 +202,8 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let response_body = first_request(
-            &mut self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?,
-            request,
-            ENROLMENT_TIMEOUT,
-        )
-        .await?;
+        let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
+        let response_body = first_request(&mut sender, request, ENROLMENT_TIMEOUT).await?;
         String::from_utf8(response_body.into()).or(Err(Failed::Lost))
     }
 
@@ -331,7 +326,8 @@ impl Client {
     ) -> Result<Option<Bytes>, Failed> {
         let class = class_of(path);
         let pooled = self.pool.get(to, class);
-        if !pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
+        let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
+        if !connection.as_ref().map_err(Failed::clone)?.paths.serve(path) {
             return Ok(None);
         }
         let requests: [Candidate<'_>; 1] = [(path, &|| body.clone())];

@@ -174,9 +174,9 @@ fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>, co
         let mut table = transaction.open_table(RECORDS)?;
         for write in writes {
             match write {
-                Write::Put { key, content } => drop(table.insert(key.name().as_str(), content.as_slice())?),
-                Write::Remove(key) => drop(table.remove(key.name().as_str())?),
-            }
+                Write::Put { key, content } => table.insert(key.name().as_str(), content.as_slice())?,
+                Write::Remove(key) => table.remove(key.name().as_str())?,
+            };
         }
     }
     transaction.open_table(COMMITS)?.insert((), commits)?;

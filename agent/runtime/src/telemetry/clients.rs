@@ -33,7 +33,9 @@ impl Clients {
         match counts.current.get_mut(&client) {
             Some(count) => *count += 1,
             None if full => {}
-            None => drop(counts.current.insert(client, 1)),
+            None => {
+                counts.current.insert(client, 1);
+            }
         }
     }
 
@@ -41,7 +43,7 @@ impl Clients {
     pub fn turn(&self) {
         let mut counts = self.counts();
         let mut by_count: Vec<(IpAddr, u64)> = counts.current.drain().collect();
-        by_count.sort_by_key(|&(client, count)| (u64::MAX - count, client));
+        by_count.sort_by_key(|&(client, count)| (std::cmp::Reverse(count), client));
         by_count.truncate(REPORTED_MAX);
         counts.busiest = by_count;
     }

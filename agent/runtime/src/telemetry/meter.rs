@@ -293,8 +293,9 @@ impl Meter {
     /// On the leader: records the time since it heard from each other server.
     pub(crate) fn record_contacts(&self, view: &View) {
         let others = view.servers.iter().filter(|server| view.leading && !server.leader);
-        let spans = others.filter_map(|server| server.health?.last_contact);
-        spans.for_each(|span| self.took(Metric::LastContact, span));
+        for span in others.filter_map(|server| server.health?.last_contact) {
+            self.took(Metric::LastContact, span);
+        }
     }
 
     /// Ends the current interval.
@@ -355,7 +356,7 @@ impl Meter {
         let report = rows(intervals.begun_ms, &intervals.total, counts);
         drop(intervals);
         let histograms =
-            HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), intervals)| Row::new(name, intervals.read()));
+            HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), buckets)| Row::new(name, buckets.read()));
         Report { gauges: self.gauges(context), histograms: histograms.collect(), ..report }
     }
 
@@ -375,15 +376,17 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
-        gauges.extend(self.state.get().into_iter().flat_map(|state| peer_gauges(state, *now)));
+        if let Some(state) = self.state.get() {
+            gauges.extend(peer_gauges(state, *now));
+        }
         let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(
             active.iter().map(|condition| Row::new("lictor.condition", 1.0).with("condition", condition.kind.name())),
         );
         let busiest = self.clients.busiest().into_iter();
-        gauges.extend(busiest.map(|(client, requests)| {
-            Row::new("lictor.dns.clients", requests as f64).with("client", client.to_string())
+        gauges.extend(busiest.map(|(client, queries)| {
+            Row::new("lictor.dns.clients", queries as f64).with("client", client.to_string())
         }));
         let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));

@@ -176,8 +176,8 @@ impl Tls {
 
     /// How long the certificate that servers gave is still valid.
     pub fn given_for(&self) -> Duration {
-        let earliest_expiry = self.material().issued.as_ref().map_or(0, |issued| issued.not_after);
-        Duration::from_secs(earliest_expiry.saturating_sub(clock::unix_ms() / 1000))
+        let not_after = self.material().issued.as_ref().map_or(0, |issued| issued.not_after);
+        Duration::from_secs(not_after.saturating_sub(clock::unix_ms() / 1000))
     }
 
     /// Begins TLS on a connection of a client of the HTTP API. `None`: it has failed, or there is no certificate.

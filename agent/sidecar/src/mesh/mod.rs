@@ -120,7 +120,9 @@ impl<'a> Mesh<'a> {
         self.update_credentials(snapshot, &sidecar.inbound.leaf, &mut warnings);
         self.listeners.configure(snapshot, sidecar, &mut warnings);
         let warnings = BTreeSet::from_iter(warnings);
-        warnings.difference(&self.warnings).for_each(|warning| tracing::warn!("{warning}"));
+        for warning in warnings.difference(&self.warnings) {
+            tracing::warn!("{warning}");
+        }
         self.warnings = warnings;
         self.open()
     }

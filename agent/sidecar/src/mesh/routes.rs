@@ -80,7 +80,9 @@ impl RouteTable {
             let uri = replace_path(&head.uri, &format!("{}{rest}", route.prefix_rewrite));
             head.uri = uri.ok_or_else(|| unavailable("the route's PrefixRewrite gives no valid path"))?;
         }
-        destination.request_headers.iter().for_each(|changes| changes.apply(&mut head.headers));
+        for changes in destination.request_headers.iter() {
+            changes.apply(&mut head.headers);
+        }
         Ok(destination)
     }
 }

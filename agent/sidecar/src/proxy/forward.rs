@@ -179,7 +179,9 @@ pub(super) async fn forward(
         }
         response
     });
-    forwarding.response_headers.iter().for_each(|changes| changes.apply(response.headers_mut()));
+    for changes in forwarding.response_headers.iter() {
+        changes.apply(response.headers_mut());
+    }
     upstream.count(|counters| counters.record_response(response.status()));
     let was_received = is_complete || response.extensions().get::<CompleteUpload>().is_some();
     (response, was_received)

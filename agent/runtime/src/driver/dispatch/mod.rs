@@ -140,7 +140,8 @@ impl Dispatcher {
 
     /// Begins the audit record of a request. This precedes the request, which may delete its own token.
     pub(crate) async fn begin_audit(&self, call: &Call) -> Option<AuditRecord<'_>> {
-        Some(Box::pin(AuditRecord::begin(self, self.audit.as_ref()?, call)).await)
+        let audit = self.audit.as_ref()?;
+        Some(Box::pin(AuditRecord::begin(self, audit, call)).await)
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.
@@ -203,8 +204,7 @@ impl Dispatcher {
         if route.served_by == ServedBy::Agent && call.method != Method::Get {
             let method = call.method.as_str();
             let path = call.path.as_str();
-            let from = call.source;
-            let from = from.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
+            let from = call.source.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
             if reply.status < 400 {
                 tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
             } else {
@@ -245,8 +245,8 @@ impl Dispatcher {
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
             // A small file, which rarely changes.
-            let file = tokio::task::block_in_place(|| lock(file).store(which, &secret));
-            if let Err(problem) = file {
+            let stored = tokio::task::block_in_place(|| lock(file).store(which, &secret));
+            if let Err(problem) = stored {
                 tracing::error!("{problem}");
             }
         }

@@ -187,11 +187,13 @@ impl Server {
             )))
         };
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
-        let frames =
-            stream::unfold(Some((stream, permits)), async |mut open| match open.as_mut()?.0.response().await {
+        let frames = stream::unfold(Some((stream, permits)), async |mut open| {
+            let (stream, _permits) = open.as_mut()?;
+            match stream.response().await {
                 Ok(response) => Some((Ok(Frame::data(response)), open)),
                 Err(status) => Some((Ok(Frame::trailers(status.trailers())), None)),
-            });
+            }
+        });
         StreamBody::new(frames).boxed_unsync()
     }
 }

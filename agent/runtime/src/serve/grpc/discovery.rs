@@ -178,7 +178,8 @@ impl DiscoveryStream {
             }
             let Data::Rows(instances) = data else { return (name.clone(), None) };
             let endpoints = Endpoints::of(&target, &instances, &settings, &granted);
-            if std::mem::replace(&mut omitted, endpoints.omitted()) < omitted {
+            let omitted_before = std::mem::replace(&mut omitted, endpoints.omitted());
+            if omitted > omitted_before {
                 throttled!(warn, omitted, "the xDS target {name:?} omits instances: each needs an IP address and a port, and their number is limited");
             }
             (name.clone(), Some(endpoints))
@@ -190,7 +191,8 @@ impl DiscoveryStream {
     fn report_rejections(&self, granted: &Permissions) {
         let is_readable =
             |name| Target::parse(name, &self.settings).is_some_and(|target| granted.service_read(target.service()));
-        self.set_condition(self.session.rejections().find(|(name, _)| is_readable(name)).map(|(name, reason)| {
+        let rejection = self.session.rejections().find(|(name, _)| is_readable(name));
+        self.set_condition(rejection.map(|(name, reason)| {
             Condition::new(
                 ConditionKind::EnvoyRejection,
                 format!("an xDS client outside the mesh rejects {name:?}: {reason:?}"),

@@ -24,7 +24,9 @@ struct Api {
 impl Agent for Api {
     async fn send(&self, request: Request) -> Result<Response, AgentError> {
         let mut params = Params::default();
-        request.query.iter().for_each(|(name, value)| params.push(*name, value));
+        for (name, value) in &request.query {
+            params.push(*name, value);
+        }
         let call = Call::new(Method::parse(request.method.as_str()), request.path, params);
         let call = Call { token: self.token.clone(), body: request.body.into(), ..call };
         let reply = self.dispatcher.serve(call).await;
@@ -81,11 +83,14 @@ impl Watches {
     }
 
     async fn run(self: Arc<Self>, key: Key, sender: watch::Sender<Option<Data>>) {
-        let api = Api { dispatcher: Arc::clone(&self.dispatcher), token: key.0.clone() };
-        let mut updates = pin!(lictor_mesh::watch(api, key.1.clone(), self.dispatcher.rng()));
+        let (token, resource, _) = &key;
+        let api = Api { dispatcher: Arc::clone(&self.dispatcher), token: token.clone() };
+        let mut updates = pin!(lictor_mesh::watch(api, resource.clone(), self.dispatcher.rng()));
         loop {
             tokio::select! {
-                Some(data) = updates.next() => drop(sender.send_replace(Some(data))),
+                Some(data) = updates.next() => {
+                    sender.send_replace(Some(data));
+                }
                 () = sender.closed() => {
                     // Streams subscribe under this lock, so none is left with a watch that has ended.
                     let mut running = self.running();

@@ -164,8 +164,8 @@ fn translate_consul_path(path: &str) -> Option<String> {
 }
 
 fn built_in(path: &str) -> (String, Cow<'static, [u8]>) {
-    let file = FILES.iter().find(|(name, _)| *name == path).unwrap_or(&FILES[0]);
-    (file.0.to_owned(), Cow::Borrowed(file.1))
+    let (name, content) = *FILES.iter().find(|(name, _)| *name == path).unwrap_or(&FILES[0]);
+    (name.to_owned(), Cow::Borrowed(content))
 }
 
 /// A file of the directory, or its document.

@@ -192,7 +192,8 @@ impl Connection {
         let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
         let _in_flight = self.dispatcher.handle.in_flight.subscribe();
-        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BodyError::Broken))??, permit)))
+        let bytes = timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BodyError::Broken))??;
+        Ok(Some((bytes, permit)))
     }
 
     async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
@@ -278,10 +279,12 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             }
         }
         Endpoint::Unary(request @ Unary::Remote { .. }) => {
-            Response::new(Either::Right(connection.pacer.pace(connection.unary(request, body).await?.0)))
+            let Message(parts) = connection.unary(request, body).await?;
+            Response::new(Either::Right(connection.pacer.pace(parts)))
         }
         Endpoint::Unary(request) => {
-            connection.with_leader(Either::Left(SlicedBody(connection.unary(request, body).await?.0)))
+            let Message(parts) = connection.unary(request, body).await?;
+            connection.with_leader(Either::Left(SlicedBody(parts)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => streamed(follow::serve(body, dispatcher).await?),
@@ -371,8 +374,8 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Po
 /// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
 /// knows this address, but means the server that had it before.
 async fn sender(frames: &mut FrameReader<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BodyError> {
-    let signature: Signature =
-        rpc::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+    let first = frames.next().await?.ok_or(BodyError::Broken)?;
+    let signature: Signature = rpc::decode(&first).or(Err(BodyError::Broken))?;
     if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BodyError::Broken) }
 }
 
@@ -399,7 +402,8 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
     let from = sender(&mut frames, dispatcher).await?;
     // As above: a sender without a cluster has nothing to send.
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
-    let envelope = Envelope::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+    let encoded = frames.next().await?.ok_or(BodyError::Broken)?;
+    let envelope = Envelope::decode(&encoded).or(Err(BodyError::Broken))?;
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
         if let Err(damaged) = restore.feed(&chunk) {
@@ -408,11 +412,8 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
         }
     }
     let store = restore.finish().or(Err(BodyError::Broken))?;
-    match dispatcher
-        .handle
-        .mailbox
-        .push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) })
-    {
+    let event = Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) };
+    match dispatcher.handle.mailbox.push(Lane::Consensus, event) {
         Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),
         Err(_) => Ok(reply(StatusCode::TOO_MANY_REQUESTS, Unserved::Busy.to_string())),
     }

@@ -27,7 +27,8 @@ impl ServerEnd {
     /// Returns the stream, the client's token, and the body of the response.
     pub(super) async fn accept(body: Incoming) -> Result<(Self, String, ChannelBody), BodyError> {
         let mut requests = FrameReader::new(body, REQUEST_MAX);
-        let token = rpc::decode(&requests.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+        let first = requests.next().await?.ok_or(BodyError::Broken)?;
+        let token = rpc::decode(&first).or(Err(BodyError::Broken))?;
         let (responses, queue) = mpsc::channel(QUEUE);
         Ok((Self { requests, responses }, token, ChannelBody::fed(queue)))
     }
@@ -39,7 +40,8 @@ impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
     }
 
     async fn receive(&mut self) -> Result<T, Failed> {
-        rpc::decode(&self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?).or(Err(Failed::Lost))
+        let request = self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?;
+        rpc::decode(&request).or(Err(Failed::Lost))
     }
 }
 
