@@ -28,6 +28,7 @@ pub struct Answer {
     pub answers: Vec<Record>,
     pub authorities: Vec<Record>,
     pub additionals: Vec<Record>,
+    /// Sent as an Extended DNS Error to clients that use EDNS.
     pub remark: Option<ExtendedError>,
 }
 

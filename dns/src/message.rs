@@ -93,11 +93,12 @@ pub enum Read {
 /// A decoded query, with what is needed to encode its reply.
 #[derive(Clone, Debug)]
 pub struct Question {
-    /// The header of the question.
+    /// The header of the query.
     query_header: Metadata,
     /// The header of the reply.
     metadata: Metadata,
     pub(crate) query: Query,
+    /// The queried name, parsed.
     pub(crate) asked: Asked,
     edns: Option<Edns>,
     /// The query's DNSSEC OK bit.
@@ -121,7 +122,7 @@ pub enum Outcome {
 /// What must be waited for before a question can be answered.
 #[derive(Debug)]
 pub enum Needs {
-    /// A part of the catalog; [`resolve`] fetches it and writes the reply.
+    /// The rows of this scope of the catalog; [`resolve`] fetches them and writes the reply.
     Part(Scope),
     /// Other name servers; [`Question::pass_on`] or [`Question::complete`] then writes the reply.
     Recursion(Recursion),
@@ -173,8 +174,10 @@ pub(crate) fn respond_with_dependencies<S: Source>(
         dependencies = Dependencies::Aliases;
     }
     let finished = match key {
+        // The answer needs no rows.
         None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
         Some(key) => match key.load(source, settings) {
+            // An empty store yields the negative answer.
             Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
             Ok(Loaded::Rows(store)) => {
                 question.record_lookup(source, &store);
@@ -187,6 +190,7 @@ pub(crate) fn respond_with_dependencies<S: Source>(
                 let complete = partial.is_complete();
                 let PartialAnswer { answer, stale, .. } = partial;
                 question.stale = stale;
+                // The partial answer is discarded: `resolve` builds it again, and waits for its aliases.
                 if !complete {
                     return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
                 }

@@ -38,7 +38,7 @@ use udp::{Stop, Worker};
 
 /// Maximum number of queries that wait for rows of the catalog. Further ones get SERVFAIL.
 const FETCHES_MAX: usize = 1024;
-/// Maximum number of questions that wait for recursors. Further ones are answered with SERVFAIL.
+/// Maximum number of queries that wait for recursors. Further ones get the reply of [`Question::give_up`].
 const RECURSIONS_MAX: usize = 1024;
 /// Timeout for fetching rows of the catalog. Stub resolvers give up after this long.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,7 +127,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         Handler(Arc::clone(&self.0))
     }
 
-    /// Serves the sockets until `stop` completes, then waits for their threads. Needs a tokio runtime with I/O and
+    /// Serves the sockets until `stop` completes, then waits for their threads. `admit` prepares each TCP connection.
+    /// Needs a tokio runtime with I/O and
     /// time.
     ///
     /// # Errors

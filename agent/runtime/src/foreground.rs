@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum time for leaving the cluster. The agent gives up by itself before that.
+/// Maximum time for leaving the cluster. The state machine's own, shorter timeout normally comes first.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs() + 5);
 /// A server that has left stops once no request has come for this long.
 const DRAIN_IDLE_TIME: Duration = Duration::from_millis(250);
@@ -49,15 +49,16 @@ async fn start_and_serve(
     sources: Box<dyn ConfigSource>,
     log: LogHandle,
 ) -> Result<ExitCode, StartError> {
-    // These would end the process by default. Now a reload that is requested during the start happens after it.
+    // Caught before the start: by default these end the process. A reload that is requested meanwhile runs afterwards.
     let control_signals = Signals::new(&[signals::RELOAD, signals::DUMP_METRICS]).map_err(StartError::Signals)?;
     let agent = ManagedAgent::start(config, sources, log).await?;
-    // Only now, so that they still end a start that waits for servers.
+    // Caught only after the start, so that Ctrl-C still ends an agent that waits for an address or for servers.
     let stop_signals = Signals::new(&[signals::INTERRUPT, signals::TERMINATE]).map_err(StartError::Signals)?;
     announce(&agent);
     Ok(handle_signals(agent, control_signals, stop_signals).await)
 }
 
+/// Prints or logs the banner.
 fn announce(agent: &ManagedAgent) {
     let config = &agent.running.handle.facts.config;
     let node_id = agent.running.node_id;

@@ -29,7 +29,7 @@ pub(crate) fn new_runtime() -> Result<tokio::runtime::Runtime, StartError> {
 
 /// A running agent with the sources of its configuration.
 pub(crate) struct ManagedAgent {
-    /// With what the servers have added, and without the definitions of services and checks.
+    /// The configuration at the start, with the settings from `auto_config`, and without services and checks.
     pub(crate) config: Resolved,
     pub(crate) running: RunningAgent,
     reloader: Reloader,
@@ -38,7 +38,9 @@ pub(crate) struct ManagedAgent {
 
 /// Why [`ManagedAgent::run_until`] has returned.
 pub(crate) enum Wakeup<T> {
+    /// The caller's future has completed, for example with a signal.
     External(T),
+    /// The agent has left the cluster or has failed. `None` if the threads that would give a reason are gone.
     Exited(Option<ExitReason>),
 }
 
@@ -95,15 +97,17 @@ impl ManagedAgent {
         }
     }
 
-    /// After a leave, forgets the members unless the next start is to join them again.
+    /// Forgets the members if `rejoin_after_leave` is set to false, so that the next start does not join them again.
     pub(crate) fn forget_peers_after_leave(&self) {
         if self.config.leave.rejoin_after_leave == Some(false) {
             self.running.forget_peers();
         }
     }
 
+    /// Lets requests in progress finish, and stops the agent. Returns `code`.
     pub(crate) async fn stop(self, code: ExitCode) -> ExitCode {
         let handle = &self.running.handle;
+        // This fails if nothing waits for the stop: neither a server port nor a request to leave.
         if handle.stopping.send(()).is_ok() {
             // The server port takes no more requests. A write that it has taken must get its response.
             tokio::time::sleep(FLUSH_DELAY).await;

@@ -120,6 +120,7 @@ async fn send(
     responder.send_response(builder.build(metadata, &answers, &authorities, [], &additionals)).await
 }
 
+/// Logs a failure to send.
 fn logged(sent: Result<ResponseInfo, NetError>) -> Option<ResponseInfo> {
     sent.inspect_err(|error| tracing::debug!(%error, "a DNS response could not be sent")).ok()
 }

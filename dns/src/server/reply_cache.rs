@@ -59,6 +59,7 @@ impl ReplyCache {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        // A cached reply might exceed the size that the rate limiter allows this client.
         if client.answer_max.is_some() || !is_cacheable(message) {
             return message::respond(message, client, settings, source, rng, out);
         }

@@ -66,6 +66,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
 
     /// Handles one query. Returns whether `out` holds a reply to send now.
     fn answer(&mut self, settings: &Arc<Settings>, message: &[u8], peer: Peer, out: &mut Vec<u8>) -> bool {
+        // Nothing can be sent to port 0.
         let Some(sender) = peer.address().filter(|sender| sender.port() != 0) else { return false };
         let rng = &mut |bound| self.rng.below(bound);
         let source = &*self.shared.source;

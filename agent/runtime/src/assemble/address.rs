@@ -21,6 +21,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
     let mut last_rejection = None;
     loop {
         let address = config.addresses.advertise;
+        // Before DHCP has finished, a machine has only a loopback address, and perhaps an IPv6 one.
         let may_precede_dhcp = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
         if !may_precede_dhcp {
             return Ok(config);
@@ -31,7 +32,8 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
         if last_rejection.is_none_or(|(rejected, rejected_at)| {
             rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
         }) {
-            // The name server may come with DHCP too.
+            // The look-up may fail because the name server also comes with DHCP. Then an IPv4 address is accepted at once,
+            // and an IPv6 address only after IPv4 has had time to arrive.
             let is_reachable = match is_usable(&config).await {
                 Some(is_usable) => is_usable,
                 None if address.is_loopback() => false,
@@ -50,7 +52,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
     }
 }
 
-/// `None` if the members cannot be looked up.
+/// Whether the members that this agent will join can reach its address. `None` if they cannot be looked up.
 async fn is_usable(config: &Resolved) -> Option<bool> {
     let address = config.addresses.advertise;
     let mut names = config.join.names();

@@ -1,4 +1,4 @@
-//! The last stage of the start: serves the sockets that were bound at its beginning.
+//! The last stage of the start: serves the sockets that the second stage has bound.
 
 use crate::driver::gossip::PendingResponses;
 use crate::net::sockets::Sockets;

@@ -65,7 +65,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     // The data directory is locked first, so that a second agent in it changes nothing.
     let identity = NodeIdentity::load(config)?;
 
-    // Reading the log may take long, so a port that is taken is reported before.
+    // Ports are bound before the log is read, which may take long, so that a port in use is reported at once.
     let Network { facts, tls, client, sockets, grpc } = Network::open(config, options, &identity).await?;
 
     service_manager::loading();
@@ -98,7 +98,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     }));
     let reloadable = Reloadable::with_options(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
 
-    // What carries out the state machine's effects.
+    // The effect runner, with the threads and channels that it sends work to.
     let (exit_sender, exit_receiver) = mpsc::unbounded_channel();
     let gossip_responses = Arc::new(PendingResponses::default());
     let mut threads = Vec::new();
@@ -153,6 +153,7 @@ pub struct RunningAgent {
     pub endings: mpsc::UnboundedReceiver<ExitReason>,
     /// Requests to read the configuration again, each with the channel for its result.
     pub reloads: mpsc::Receiver<oneshot::Sender<Reloaded>>,
+    /// The components that a reload reconfigures. The dispatcher is one of them.
     pub live: Reloadable,
     tasks: JoinSet<()>,
     threads: Vec<JoinHandle<()>>,
@@ -171,7 +172,7 @@ impl RunningAgent {
         wan_peers::remove(dir.path());
     }
 
-    /// Stops at once: everything acknowledged is on the disk already.
+    /// Saves the client cache and stops at once: everything acknowledged is on the disk already. Returns `code`.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
         dispatcher.followed.lock().mark_unsaved();

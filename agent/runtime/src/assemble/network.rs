@@ -15,6 +15,7 @@ pub(super) struct Network {
     /// The agent's configuration and identity, with only those optional ports that are really open.
     pub(super) facts: Arc<Facts>,
     pub(super) tls: Arc<Tls>,
+    /// For requests to the server port of other agents.
     pub(super) client: Arc<Client>,
     /// Bound, but not yet served.
     pub(super) sockets: Sockets,

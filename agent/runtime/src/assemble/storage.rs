@@ -68,7 +68,7 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     let has_join_addresses = !config.join.names().is_empty();
     let log = log_store::open(data_dir, identity.node_id, has_peers || has_join_addresses)?;
 
-    // A server with an empty log must not start a second cluster beside one that it belongs to.
+    // Look for signs of an earlier cluster: a server that has lost its log must not bootstrap a second one beside it.
     let history = if log.has_orphans {
         History::Log
     } else if has_peers {

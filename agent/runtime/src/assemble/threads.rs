@@ -26,7 +26,7 @@ pub(super) fn spawn_state_machine(agent: Agent, runner: EffectRunner) -> io::Res
     })
 }
 
-/// Returns the queue of the thread, too.
+/// Starts the thread that writes the log store, and returns its queue.
 pub(super) fn spawn_disk(
     log: ServerLog,
     handle: &Arc<Handle>,
@@ -38,7 +38,7 @@ pub(super) fn spawn_disk(
     })
 }
 
-/// Ends the process when the thread that holds it panics.
+/// Reports a fatal error, which stops the agent, when the thread that holds it panics.
 struct PanicGuard(UnboundedSender<ExitReason>);
 
 impl Drop for PanicGuard {

@@ -4,7 +4,7 @@ use crate::driver::dispatch::Dispatcher;
 use lictor_api::tasks;
 use std::sync::Arc;
 
-/// Runs for ever.
+/// Does the leader's work for ACLs whenever this server leads. Runs for ever.
 pub async fn keep(dispatcher: Arc<Dispatcher>) {
     tasks::acl::run(&*dispatcher).await;
 }

@@ -25,7 +25,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Deserialize, Serialize)]
 struct ConditionsFile {
     format: u32,
-    /// The start of the agent that has written it.
+    /// `DataDir::starts` of the agent that wrote the file, so that a file of an earlier run is ignored.
     start: Option<u64>,
     conditions: Vec<Condition>,
 }

@@ -1,7 +1,6 @@
 //! Sends the agent's metrics to statsd, statsite and DogStatsD each second.
-//!
-//! Durations are summed up where they are measured, so that each is sent as its least and its greatest value and the mean
-//! of the others, at the rate at which they stand for the rest. The receiver sees the right number, sum and extremes.
+//! Durations are aggregated where they are measured. A timer is therefore sent as its minimum, its maximum, and the mean
+//! of the other values with a matching sample rate. The receiver sees the right number, sum and extremes.
 
 use crate::handle::Handle;
 use crate::net::dial;

@@ -24,7 +24,7 @@ impl<'a> AuditRecord<'a> {
     pub(super) async fn begin(host: &'a Dispatcher, audit: &'a Audit, call: &Call) -> Self {
         let secret = host.speakers().secret_for(call.secret());
         let caller = authorize::identify(host, &host.view(), &secret).await;
-        // `down_policy` stands in with anyone, or with the nil accessor.
+        // While no server responds, `down_policy` substitutes a caller: `Anyone`, or a token with the nil accessor.
         let is_resolved = caller.as_ref().is_ok_and(|caller| match caller.who {
             Principal::Anyone => !host.speakers().enabled(),
             Principal::Token(accessor) => !accessor.is_nil(),

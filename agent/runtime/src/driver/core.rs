@@ -1,4 +1,4 @@
-//! The agent's single thread: takes events in turns, steps the agent, and carries out its effects.
+//! The state machine's thread. In each turn it takes a batch of events, steps the agent, and carries out the effects.
 
 use super::effects::EffectRunner;
 use crate::handle::Handle;

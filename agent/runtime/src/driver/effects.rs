@@ -1,4 +1,4 @@
-//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but writing the gossip keys. Its
+//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but the rare writes of small files. Its
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
 use super::dispatch::Dispatcher;
@@ -38,7 +38,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// By then, later reports have replaced it.
+/// Timeout for sending a report on the replica. By then, a later report has replaced it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that an agent's effects need.
@@ -47,13 +47,18 @@ pub struct EffectRunner {
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,
     pub dispatcher: Arc<Dispatcher>,
+    /// The UDP socket of LAN gossip, for sending.
     pub packets: UdpSocket,
+    /// Gossip requests over TCP that wait for the state machine's response.
     pub answers: Arc<PendingResponses>,
     pub prober: Prober,
-    /// Absent on client agents.
+    /// The queue of the log store's thread. `None` on client agents.
     pub disk: Option<Sender<Job>>,
+    /// The thread that persists registrations and peers.
     pub files: LocalWriter,
+    /// Reports why the agent must stop.
     pub endings: UnboundedSender<ExitReason>,
+    /// The members' addresses as they were last persisted.
     pub peers: Vec<SocketAddr>,
 }
 

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
-/// The membership that a socket belongs to.
+/// The gossip pool that a socket belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pool {
     Lan,
@@ -48,6 +48,7 @@ impl Pool {
 pub struct PendingResponses(Mutex<HashMap<u64, oneshot::Sender<Bytes>>>);
 
 impl PendingResponses {
+    /// Passes the response to the request with this ticket, if that still waits.
     pub fn give(&self, ticket: u64, body: Bytes) {
         let waiter = lock(&self.0).remove(&ticket);
         if let Some(waiter) = waiter {

@@ -17,7 +17,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long views are left to gather while no read waits. Each would otherwise wake the thread.
+/// How long the thread sleeps between views while no read waits. Otherwise every write would wake it.
 const IDLE_DELAY: Duration = Duration::from_millis(10);
 
 type ResultSender = oneshot::Sender<Result<Found, Full>>;

@@ -35,16 +35,20 @@ type Waiters = HashMap<Ticket, oneshot::Sender<Answer>>;
 /// State shared between the state machine's thread and its callers.
 #[derive(Debug)]
 pub struct Handle {
+    /// The agent's identity, and its configuration at the start.
     pub facts: Arc<Facts>,
     pub mailbox: Mailbox,
+    /// The latest view of the replicated state.
     pub view: ArcSwap<View>,
+    /// The latest view of this agent's registrations and of the members.
     pub local: ArcSwap<LocalView>,
+    /// The metrics.
     pub meter: Meter,
     /// How metrics are named, and which are shown.
     pub telemetry: ArcSwap<Telemetry>,
     /// Rises whenever leader, epoch, readiness or the living servers change, so that waiting requests are retried.
     pub leadership: watch::Sender<u64>,
-    /// The key that seals gossip.
+    /// The primary gossip key.
     pub gossip_key: ArcSwapOption<Key>,
     /// The TLS configuration with which members are confirmed as servers.
     pub(crate) probe_tls: ArcSwapOption<Tls>,
@@ -56,14 +60,14 @@ pub struct Handle {
     pub(crate) stopping: watch::Sender<()>,
     /// Has a receiver for each write and each forwarded request that a stop waits for.
     pub(crate) in_flight: watch::Sender<()>,
-    /// Set by a leave without `rejoin_after_leave`. Held while a list of peers is written.
+    /// Set by a leave if `rejoin_after_leave` is false. Locked while the peers are written, so that no write undoes that.
     pub(crate) has_forgotten_peers: Mutex<bool>,
     tickets: AtomicU64,
     waiting: Mutex<Waiters>,
 }
 
 impl Handle {
-    /// Reads from the agent's present state.
+    /// Calls `read` with the current views, and with a caller that has every permission.
     pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
         let view = self.view.load_full();
         let local = self.local.load_full();
@@ -128,6 +132,7 @@ impl Handle {
         drop(guard);
         match response {
             Ok(Ok(answer)) => answer,
+            // The event was queued, so it may still take effect.
             Ok(Err(_)) | Err(_) => Answer::Unknown,
         }
     }
@@ -181,7 +186,7 @@ impl Handle {
         self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 
-    /// Passes reloaded settings to the state machine.
+    /// Passes reloaded settings to the state machine. `shown` is the configuration as `agent/self` returns it.
     pub async fn configure(&self, settings: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(settings), shown }).await
     }

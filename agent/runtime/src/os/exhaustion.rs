@@ -35,6 +35,7 @@ impl OncePerMinute {
         Self(Throttle::new())
     }
 
+    /// Whether a line may be logged now.
     pub fn lets(&self) -> bool {
         self.0.admit(clock::now()).is_some()
     }

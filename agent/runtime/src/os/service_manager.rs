@@ -45,7 +45,7 @@ fn notify_or_warn(states: &[NotifyState<'_>]) {
 /// Whether the service manager was told that the agent is ready.
 static READY: AtomicBool = AtomicBool::new(false);
 
-/// The agent waits for nothing but its own data, which may take longer to load than a start is given.
+/// Called when the agent begins to load its data. If that is slow, extends the service manager's start timeout.
 pub(crate) fn loading() {
     tokio::spawn(async {
         tokio::time::sleep(SLOW_LOAD).await;

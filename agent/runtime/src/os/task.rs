@@ -10,7 +10,7 @@ pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> Join
     tokio::spawn(Box::pin(future))
 }
 
-/// Moves the other tasks of this thread elsewhere meanwhile, if there is another.
+/// Runs blocking work in place. Unlike `block_in_place`, it does not panic on a single-threaded runtime.
 pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
         tokio::task::block_in_place(work)

@@ -27,7 +27,7 @@ pub(super) type Failure = Box<dyn Error + Send + Sync>;
 pub(super) struct Connection {
     sender: Sender,
     driver: Fuse<BoxFuture<'static, hyper::Result<()>>>,
-    /// The server's.
+    /// The server's certificate.
     pub(super) certificate: Option<CertificateDer<'static>>,
 }
 

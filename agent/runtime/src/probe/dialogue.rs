@@ -10,7 +10,7 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Each read has the whole response judged again.
+/// Maximum number of reads, since the whole response is parsed again after each.
 const READS_MAX: usize = 256;
 /// Maximum size of a greeting, in bytes.
 const GREETING_MAX: usize = 4096;

@@ -28,7 +28,8 @@ pub(super) fn host() -> String {
     host.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
-/// The programs whose run has ended before them, oldest first. Docker does not end one when its client hangs up.
+/// Programs that outlived their check, oldest first: Docker does not end one when its client hangs up. The check stays
+/// critical until its program has ended.
 #[derive(Debug, Default)]
 pub(super) struct UnfinishedPrograms(Mutex<VecDeque<Program>>);
 

@@ -46,7 +46,7 @@ use tokio::time::timeout;
 const OUTCOME_TICK: Duration = Duration::from_millis(5);
 /// How often the pools drop what has expired.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(15);
-/// Idle connections take at most one in so many open files.
+/// Idle connections may use the limit of open files divided by this.
 const FILES_PER_CONNECTION: usize = 8;
 
 /// Executes probes. Clones share their state.
@@ -100,7 +100,7 @@ impl Prober {
         });
     }
 
-    /// Executes a probe whose address someone else has chosen.
+    /// Executes a monitor's probe. Its address comes from the catalog, so `monitor.allow` restricts it.
     pub(crate) async fn monitor(&self, probe: Probe, config: Arc<MonitorConfig>) -> Outcome {
         let shared = Arc::clone(&self.0);
         // Dropping the set cancels the probe.
@@ -163,7 +163,7 @@ struct Execution<'a> {
 struct NotAllowed(String);
 
 impl Shared {
-    /// Otherwise the connection of a deregistered check would stay open.
+    /// Starts the task that expires pooled items. Otherwise the connection of a deregistered check would stay open.
     fn start_expiry(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         task::spawn(async move {

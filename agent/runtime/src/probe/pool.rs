@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How long after the start of its first handshake an item is used, and so can hide a replaced certificate.
+/// How long an item is reused after its full handshake. A replaced certificate goes unnoticed for at most this long.
 pub(super) const LIFETIME: Duration = Duration::from_secs(45);
 pub(super) const CAPACITY_MAX: usize = 1024;
 

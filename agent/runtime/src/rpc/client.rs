@@ -61,7 +61,7 @@ const _: () = assert!(STREAM_WINDOW as usize * CALLS_MAX < CONNECTION_WINDOW as 
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
 
-/// A request by its path. It is encoded when the server turns out to have that path.
+/// One version of a request: its path, and its encoder, which is called only if that path is chosen.
 pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 
 /// All connections of this agent to servers.
@@ -69,16 +69,20 @@ pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 pub struct Client {
     hello: Mutex<Hello>,
     tls: Arc<Tls>,
+    /// The local address to connect from.
     source: Option<IpAddr>,
-    /// Replacing it ends all connections.
+    /// Each connection holds a weak reference to it, so replacing it ends all connections.
     permit: ArcSwap<()>,
     /// A request was sent, and got no response.
     pub(crate) response_lost: Notify,
     pub(super) pool: ConnectionPool,
     pub(super) batches: PendingBatches,
+    /// Limits the memory of large responses.
     responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
+    /// The open streams of consensus messages.
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
+    /// The number of the next stream of consensus messages.
     pub(super) streams: AtomicU64,
     engine_id: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
@@ -120,7 +124,7 @@ impl Client {
         lock(&self.hello).cluster
     }
 
-    /// Changes how this agent introduces itself.
+    /// Changes the greeting that this agent sends on new connections.
     pub fn introduce(&self, change: impl FnOnce(&mut Hello)) {
         change(&mut lock(&self.hello));
     }
@@ -130,7 +134,7 @@ impl Client {
         lock(&self.hello).clone()
     }
 
-    /// Sets the engine that sends this agent's messages.
+    /// Sets the engine ID that this server's consensus messages name as their sender. No cryptography is involved.
     pub fn sign(&self, engine_id: EngineId) {
         let _ = self.engine_id.set(engine_id);
     }
@@ -412,7 +416,8 @@ impl Client {
     }
 }
 
-/// A request that was never sent is reported as cancelled. One that a stopping server has not read gets its GOAWAY.
+/// Decides whether a failed request may have had an effect. It had none if hyper cancelled it before sending, or if a
+/// stopping server refused it with GOAWAY.
 fn failure(error: &hyper::Error) -> Failed {
     let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
     let is_unread =

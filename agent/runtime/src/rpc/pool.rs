@@ -23,7 +23,7 @@ pub(super) enum Class {
     Subscription,
     /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
     Remote,
-    /// Further probes, while an upload may delay those.
+    /// For probes while an upload delays those on the `Remote` connection.
     RemoteProbe,
 }
 

@@ -101,7 +101,7 @@ impl Source for DnsSource {
     }
 
     fn version(&self, rows: &DnsRows) -> Option<u64> {
-        // Stale answers are made anew, because each one is counted.
+        // Stale rows have no version, which keeps their replies out of the reply cache: the metric counts each one.
         rows.fresh_version()
     }
 

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 const FILE: &str = "upgrade-hold";
 
-/// A file that cannot be read still holds, since a rise cannot be undone.
+/// The held level. An unreadable file still counts as a hold, since raising the feature level cannot be undone.
 pub(crate) fn read(dir: &Path) -> Option<u32> {
     match fs::read_to_string(dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,

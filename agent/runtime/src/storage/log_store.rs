@@ -34,6 +34,7 @@ pub(crate) enum LogStoreError {
 /// A log store, and what it held.
 pub(crate) struct OpenLog {
     pub(crate) storage: Box<dyn Storage>,
+    /// The log's entries and the consensus state.
     pub(crate) recovered: Recovered,
     /// The catalog at the snapshot.
     pub(crate) snapshot: Store,

@@ -162,7 +162,7 @@ fn read_copy(database: &Path) -> Option<u64> {
     (bytes == encode_copy(commits)).then_some(commits)
 }
 
-/// A failure only leaves the copy behind.
+/// Errors are ignored: a copy that lags behind is harmless.
 fn write_copy(database: &Path, commits: u64) {
     let file = private_file().write(true).create(true).truncate(false).open(database.with_extension("commits"));
     let _ = file.and_then(|mut file| file.write_all(&encode_copy(commits)));

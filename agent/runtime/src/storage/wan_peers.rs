@@ -27,7 +27,7 @@ struct Server {
     tags: BTreeMap<String, String>,
 }
 
-/// They count as failed. `None` if the file cannot be read.
+/// The saved servers, as failed members. `None` if the file cannot be read.
 pub(crate) fn read(dir: &Path) -> Option<Vec<Member>> {
     let path = dir.join(FILE);
     if !path.exists() {

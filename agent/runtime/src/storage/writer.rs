@@ -121,7 +121,7 @@ impl LocalWriter {
         }
     }
 
-    /// Stores the gossip addresses of other datacenters' servers.
+    /// Stores the servers of other datacenters.
     pub(crate) fn persist_wan_peers(&self, peers: Vec<Member>) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.wan_peers = Some(peers));

@@ -23,7 +23,7 @@ pub struct LogFile {
 }
 
 impl LogFile {
-    /// Opens the file that `log_file` names. In a folder the files are called `consul`, as scripts expect.
+    /// Opens the file that `log_file` names. In a directory the files are called `consul`, as scripts expect.
     ///
     /// # Errors
     /// When it cannot be created.
@@ -48,7 +48,7 @@ impl LogFile {
         Ok(log)
     }
 
-    /// Writes a line, to a new file if this one is over.
+    /// Writes a line, after rotating the file if it is too large or too old.
     ///
     /// # Errors
     /// When the disk does not take it.

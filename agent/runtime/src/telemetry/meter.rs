@@ -168,7 +168,7 @@ struct Intervals {
     total: Samples,
     /// The agent's counters when the interval began.
     counts: Counts,
-    /// What was not sent yet to statsd, and the agent's counters when the last was.
+    /// The samples that statsd has not got yet, and the agent's counters at the last send.
     unsent: Samples,
     sent: Counts,
 }
@@ -328,7 +328,7 @@ impl Meter {
         Report { gauges: self.gauges(context), ..report }
     }
 
-    /// Everything since the last call, for a server that adds it up.
+    /// Everything since the last call, for statsd.
     pub fn unsent(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
         let mut intervals = self.intervals();
@@ -499,7 +499,7 @@ fn path(route: &Route) -> String {
     route.pattern.path("_").trim_start_matches('/').replace('/', ".")
 }
 
-/// Those of other datacenters and of monitors.
+/// The gauges of other datacenters and of monitors.
 fn peer_gauges(state: &lictor_api::state::State, now: Instant) -> impl Iterator<Item = Row<f64>> {
     let wan = state.federation().status(now);
     let lag = wan.replication.lag(now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64()));

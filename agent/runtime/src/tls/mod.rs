@@ -174,7 +174,7 @@ impl Tls {
         self.material().issued.as_ref().is_some_and(|issued| issued.invalid(clock::unix_ms() / 1000).is_none())
     }
 
-    /// How long the certificate that servers gave is still valid.
+    /// The remaining validity of the certificate that the servers have issued to this agent.
     pub fn given_for(&self) -> Duration {
         let not_after = self.material().issued.as_ref().map_or(0, |issued| issued.not_after);
         Duration::from_secs(not_after.saturating_sub(clock::unix_ms() / 1000))
@@ -220,7 +220,7 @@ impl Tls {
 
     /// Accepts a connection of a DNS client, with TLS if it starts a handshake.
     pub async fn admit_client(self: Arc<Self>, stream: TcpStream) -> Option<Box<dyn Stream>> {
-        // No query in plain text is as long as one that begins with this byte.
+        // In plain DNS, the first byte of a handshake would announce a query of more than 5,000 bytes, which no client sends.
         if begins_tls(&stream).await? {
             return Some(Box::new(self.accept(stream, HANDSHAKE_TIMEOUT).await?));
         }

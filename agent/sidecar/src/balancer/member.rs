@@ -123,6 +123,7 @@ impl<T> Member<T> {
 
     /// A hang costs its client the whole timeout, so it counts as several failures.
     pub(super) fn observe_hang(&mut self, now: Instant) {
+        // Soon after an ejection, one hang is enough to eject the instance again.
         let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
         let failures = if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT };
         for _ in 0..failures {

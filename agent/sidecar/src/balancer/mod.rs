@@ -173,6 +173,7 @@ impl<T> Balancer<T> {
             {
                 self.members[position].observe_hang(now)
             }
+            // Slower than usual, but too short for a hang: one failure.
             (Outcome::Abandoned(waited), Some(usual)) if waited >= HANG_MIN.max(usual) => {
                 self.members[position].observe(now, Outcome::Failure)
             }

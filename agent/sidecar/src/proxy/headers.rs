@@ -1,4 +1,5 @@
 //! Removes the headers that concern only one connection (RFC 9110, section 7.6.1), and converts between HTTP's versions.
+//! It adds no `Via` header.
 
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::uri::{Authority, PathAndQuery, Scheme};

@@ -82,7 +82,7 @@ impl Host for Dispatcher {
     }
 
     fn secret(&self) -> Uuid {
-        // The system has given randomness when the agent started.
+        // It worked when the agent started, and does not begin to fail later.
         datadir::random_uuid().expect("the system gives randomness")
     }
 

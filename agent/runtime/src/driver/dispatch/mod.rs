@@ -49,7 +49,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 /// Where clients wait for the instances of a service.
 const WATCHED_PATHS: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
 
-/// The certificates of services that an agent has cached.
+/// Empty, and only part of the public API. Leaf certificates are cached in the request path's `State`.
 #[derive(Debug, Default)]
 pub struct Leaves(());
 
@@ -59,9 +59,12 @@ pub struct Dispatcher {
     pub handle: Arc<Handle>,
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,
+    /// The clients that stream the log (`agent/monitor`).
     pub monitor: Arc<Monitor>,
     pub streams: Arc<WatchStreams>,
+    /// Holds nothing.
     pub leaves: Leaves,
+    /// Resolves tokens to callers, and holds the agent's own tokens.
     pub speakers: TokenResolver,
     pub(crate) state: Arc<State>,
     /// For tokens that are set over the API; `None` if they are not persisted.
@@ -72,12 +75,14 @@ pub struct Dispatcher {
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
     backups: Arc<Semaphore>,
+    /// `rpc_hold_timeout`: how long a request waits for a leader.
     hold: Duration,
     recent: Recent,
     pub rates: RateLimiter,
     mdns: MdnsDiscovery,
     /// The client cache.
     pub followed: ClientCache,
+    /// Which local clients use which services.
     pub dependencies: Dependencies,
 }
 

@@ -37,6 +37,7 @@ const STREAMS_PER_CONNECTION: u32 = 16;
 const BUFFER_SIZE: u32 = 64 << 10;
 /// A connection is checked this often, and closed if it has no stream.
 const IDLE_CHECK: Duration = Duration::from_secs(30);
+/// How long a refusal waits for the first message of its request.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 type Permit = Arc<OwnedSemaphorePermit>;

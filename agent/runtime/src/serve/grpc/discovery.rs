@@ -23,10 +23,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Interval;
 
-/// Over all streams. Each may need a blocking query.
+/// Maximum number of watched targets over all streams. Each may need a blocking query.
 const TARGETS_MAX: usize = 16_384;
 static TARGETS: Semaphore = Semaphore::const_new(TARGETS_MAX);
-/// The streams that watch nothing. Callers without any permission must not take all streams from the others.
+/// Maximum number of streams that watch nothing, so that callers without any permission cannot use up all streams.
 const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
 
@@ -41,7 +41,7 @@ struct StreamPermissions {
 type Updates = BoxStream<'static, (String, Option<Endpoints>)>;
 
 pub(super) struct DiscoveryStream {
-    /// Identifies its condition.
+    /// Identifies the condition that this stream raises.
     id: u64,
     watches: Arc<Watches>,
     live_settings: Arc<ArcSwap<Settings>>,
@@ -187,7 +187,7 @@ impl DiscoveryStream {
         updates.boxed()
     }
 
-    /// Only a client that may read a service can raise a trouble about it.
+    /// Only a client that may read a service can raise a condition about it.
     fn report_rejections(&self, granted: &Permissions) {
         let is_readable =
             |name| Target::parse(name, &self.settings).is_some_and(|target| granted.service_read(target.service()));

@@ -29,15 +29,15 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// How often the token is checked again. It is also the time allowed for the first request.
 const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The checks in a row after which a proxy that is refused its intentions loses the listeners that have the old ones.
+/// After this many consecutive ticks without access to its intentions, a proxy loses the listeners that enforce the old ones.
 const REFUSED_TICKS_MAX: u32 = 3;
 
-/// The streams that stay open without authorization. Other proxies get their turn when they reconnect.
+/// Limits the streams that stay open without authorization, only to be sent removals. Further proxies are refused, and retry.
 static UNAUTHORIZED_STREAMS: Semaphore = Semaphore::const_new(64);
 pub(super) static NEXT_STREAM_ID: AtomicU64 = AtomicU64::new(0);
 
 pub(super) struct XdsStream {
-    /// Identifies its conditions.
+    /// Identifies the conditions that this stream raises.
     id: u64,
     /// Set while a proxy that has reconnected is not authorized. It is sent nothing but removals.
     refusal: Option<(Status, SemaphorePermit<'static>)>,
@@ -45,7 +45,9 @@ pub(super) struct XdsStream {
     is_token_resolved: bool,
     /// The proxy is not registered, or its token may not read the registration.
     lacks_registration: bool,
+    /// The token may not read the intentions.
     lacks_intentions: bool,
+    /// Counts towards [`REFUSED_TICKS_MAX`].
     refused_ticks: u32,
     /// The first setting that denies traffic.
     denial: Option<String>,
@@ -62,9 +64,9 @@ pub(super) struct XdsStream {
     denied_services: BTreeSet<String>,
     snapshots: BoxStream<'static, Result<Snapshot, SnapshotError>>,
     ticks: Interval,
-    /// Those that have been logged.
+    /// The warnings that have been logged.
     warnings: BTreeSet<String>,
-    /// `None` after the first response.
+    /// When the stream was opened. `None` after the first response.
     opened: Option<Instant>,
 }
 
@@ -284,7 +286,7 @@ impl Drop for XdsStream {
     }
 }
 
-/// When a stream checks its token.
+/// The timer on which a stream checks its token. Its first tick is not immediate.
 pub(super) fn ticks() -> Interval {
     let mut ticks = interval(AUTHORIZE_INTERVAL);
     ticks.reset();

@@ -76,8 +76,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientUrls<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUrls<S> {
-    /// After a response comes the next request. Only a refusal can be sent while a part of a request's body is still to
-    /// come.
+    /// After a 2xx or 404 response, the next bytes begin a request. Other responses may precede the rest of a body, which must
+    /// not be escaped.
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.at_request_line |= bytes.starts_with(b"HTTP/1.1 2") || bytes.starts_with(b"HTTP/1.1 404");
         Pin::new(&mut self.stream).poll_write(cx, bytes)

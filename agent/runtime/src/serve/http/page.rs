@@ -1,7 +1,6 @@
-//! The web page: the files of `ui/`, which are part of the program, or those of a directory.
-//!
-//! All paths below that of the page lead to its one document, unless they name a file: the page itself reads its address.
-//! Addresses of Consul's page lead to the same things.
+//! Serves the web UI: the files of `ui/`, which are embedded in the binary, or those of a configured directory.
+//! The UI is a single-page application: every path that names no file gets `index.html`, whose script does the routing.
+//! URLs of Consul's UI are redirected to their equivalents.
 
 use lictor_api::call::{Method, Reply};
 use lictor_config::{Resolved, UiConfig};
@@ -76,17 +75,17 @@ const FILES: &[(&str, &[u8])] = embed![
     "views/sessions.js",
 ];
 
-/// What the page may load and do: nothing but its own files and this agent's API.
+/// The UI may load nothing but its own files and this agent's API.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The views of the page, by the first part of their addresses.
+/// The first path segment of each of the UI's views.
 const VIEWS: [&str; 8] = ["services", "intentions", "nodes", "keys", "sessions", "changes", "cluster", "access"];
 
 /// Maximum size of a file in the directory, in bytes.
 const SIZE_MAX: u64 = 16 << 20;
 
-/// What the page must know before it has a token, as attributes of its document. Only the node's name can hold a quote.
+/// HTML attributes with what the UI must know before it has a token. Only the node's name needs escaping.
 pub fn about(config: &Resolved) -> String {
     let datacenter = &config.datacenter;
     let domain = config.dns_config.domain.trim_end_matches('.');
@@ -95,7 +94,7 @@ pub fn about(config: &Resolved) -> String {
     format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)
 }
 
-/// Responds to a request for the web UI; `None` if it is for something else. `if_none_match`: the version that the browser has.
+/// Responds to a request for the web UI; `None` if it is for something else. `attributes` is the result of [`about`].
 pub async fn answer(
     config: &UiConfig,
     attributes: &str,
@@ -125,7 +124,7 @@ pub async fn answer(
     Some(file_response(&name, &content, if_none_match))
 }
 
-/// Selects the datacenter with which an address of Consul's page begins, unless it is the agent's own.
+/// The query string that selects the datacenter in a path of Consul's UI. Empty for the agent's own datacenter.
 fn datacenter_query(path: &str, attributes: &str) -> String {
     let name = path.split('/').next().unwrap_or_default();
     let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
@@ -136,7 +135,7 @@ fn datacenter_query(path: &str, attributes: &str) -> String {
     }
 }
 
-/// What an address of Consul's page, which begins with a datacenter, is called here.
+/// The equivalent of a path of Consul's UI, which begins with a datacenter. `None` for any other path.
 fn translate_consul_path(path: &str) -> Option<String> {
     let (datacenter, path) = path.split_once('/')?;
     let (view, rest) = path.split_once('/').unwrap_or((path, ""));
@@ -145,7 +144,7 @@ fn translate_consul_path(path: &str) -> Option<String> {
     }
     let segments: Vec<&str> = rest.split('/').filter(|segment| !segment.is_empty()).collect();
     Some(match (view, segments.as_slice()) {
-        // What follows the id is a tab of Consul's page.
+        // What follows the id is a tab of Consul's UI.
         ("services", [name, "instances", node, id, ..]) => format!("services/{name}/instances/{node}/{id}"),
         ("routing-config", [name]) => format!("services/{name}"),
         ("services" | "nodes", [name, ..]) => format!("{view}/{name}"),
@@ -168,9 +167,9 @@ fn built_in(path: &str) -> (String, Cow<'static, [u8]>) {
     (name.to_owned(), Cow::Borrowed(content))
 }
 
-/// A file of the directory, or its document.
+/// The name and content of a file in the directory, or else of its `index.html`.
 async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)> {
-    // Only plain names, so that nothing outside of the directory can be meant.
+    // Only plain names, to prevent path traversal.
     let is_plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
     if path.split('/').all(is_plain)
         && let Some(content) = read(&dir.join(path)).await
@@ -188,7 +187,7 @@ async fn read(path: &Path) -> Option<Vec<u8>> {
     tokio::fs::read(path).await.ok()
 }
 
-/// The document with the addresses of its files, and what it must know about the agent.
+/// Inserts the agent's attributes, and replaces `/ui/` in links by the configured path.
 fn fill_in_document(document: &[u8], path: &str, attributes: &str) -> Cow<'static, [u8]> {
     let text = String::from_utf8_lossy(document).replace("data-agent", attributes);
     Cow::Owned(text.replace("\"/ui/", &format!("\"{path}")).into_bytes())

@@ -293,7 +293,7 @@ async fn receive_body(
     Ok((permit, None))
 }
 
-/// Opens the streamed body of a source, or returns a whole reply. Large futures are boxed: otherwise each of thousands
+/// Opens the streamed body of a source. `Err` is a complete reply to send instead, not always a failure. Large futures are boxed: otherwise each of thousands
 /// of waiting connections would reserve memory for them.
 async fn open_stream(
     source: Source,
@@ -410,7 +410,7 @@ fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
     None
 }
 
-/// Everything but the body; `None` when the query string cannot be parsed.
+/// Converts a request's head to a [`Call`] without a body. `None` if the query string cannot be parsed.
 pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
     let text =
         |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();

@@ -22,7 +22,7 @@ pub(super) async fn serve(
     body: Incoming,
     connection: &Arc<Connection>,
 ) -> Result<Either<SlicedBody, ChannelBody>, PortError> {
-    // It is taken first, since it also covers the memory of the requests.
+    // Permits for a full batch are taken before the body is read, since they also bound its memory. The excess is returned.
     let mut permits =
         Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
     let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BodyError::Broken))??;

@@ -81,7 +81,7 @@ pub(super) struct Connection {
     bytes: Arc<Semaphore>,
     /// Limits the calls in batches, which the limit of HTTP/2 streams does not cover.
     pub(super) batched: Arc<Semaphore>,
-    /// Held until the greeting shows whether the caller is of another datacenter.
+    /// A clone of the socket, to set its options if the greeting shows that the caller is of another datacenter.
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
 }
