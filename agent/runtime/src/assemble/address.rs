@@ -29,9 +29,10 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
         let Some(current) = sources.detect_address() else { return Ok(config) };
         config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
-        if last_rejection.is_none_or(|(rejected, rejected_at)| {
+        let is_check_due = last_rejection.is_none_or(|(rejected, rejected_at)| {
             rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
-        }) {
+        });
+        if is_check_due {
             // The look-up may fail because the name server also comes with DHCP. Then an IPv4 address is accepted at once,
             // and an IPv6 address only after IPv4 has had time to arrive.
             let is_reachable = match is_usable(&config).await {

@@ -80,7 +80,7 @@ impl RouteTable {
             let uri = replace_path(&head.uri, &format!("{}{rest}", route.prefix_rewrite));
             head.uri = uri.ok_or_else(|| unavailable("the route's PrefixRewrite gives no valid path"))?;
         }
-        for changes in destination.request_headers.iter() {
+        for changes in &destination.request_headers {
             changes.apply(&mut head.headers);
         }
         Ok(destination)

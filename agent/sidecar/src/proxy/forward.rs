@@ -179,7 +179,7 @@ pub(super) async fn forward(
         }
         response
     });
-    for changes in forwarding.response_headers.iter() {
+    for changes in &forwarding.response_headers {
         changes.apply(response.headers_mut());
     }
     upstream.count(|counters| counters.record_response(response.status()));

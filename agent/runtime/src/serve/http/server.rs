@@ -225,15 +225,9 @@ async fn serve_request(
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let method = Method::parse(head.method.as_str());
         let if_none_match = header(header::IF_NONE_MATCH);
-        if let Some(reply) = Box::pin(page::answer(
-            &facts.config.ui,
-            &page::about(&facts.config),
-            method,
-            head.uri.path(),
-            if_none_match,
-        ))
-        .await
-        {
+        let attributes = page::about(&facts.config);
+        let page_reply = Box::pin(page::answer(&facts.config.ui, &attributes, method, head.uri.path(), if_none_match));
+        if let Some(reply) = page_reply.await {
             return respond(answer::finish(reply, facts), wants_gzip(header(header::ACCEPT_ENCODING)));
         }
     }
