@@ -29,17 +29,19 @@ pub(crate) fn new_runtime() -> Result<tokio::runtime::Runtime, StartError> {
 
 /// A running agent with the sources of its configuration.
 pub(crate) struct ManagedAgent {
-    /// With what the servers have added, and without the definitions of services and checks.
+    /// The configuration at the start, with the settings from `auto_config`, and without services and checks.
     pub(crate) config: Resolved,
     pub(crate) running: RunningAgent,
     reloader: Reloader,
     _pid_file: Option<PidFile>,
 }
 
-/// Why [`ManagedAgent::serve`] has returned.
+/// Why [`ManagedAgent::run_until`] has returned.
 pub(crate) enum Wakeup<T> {
-    Interrupted(T),
-    Ended(Option<ExitReason>),
+    /// The caller's future has completed, for example with a signal.
+    External(T),
+    /// The agent has left the cluster or has failed. `None` if the threads that would give a reason are gone.
+    Exited(Option<ExitReason>),
 }
 
 impl ManagedAgent {
@@ -74,16 +76,17 @@ impl ManagedAgent {
         self.reloader.reload(&self.running.live).await;
     }
 
-    /// Performs reloads until the agent ends or `interrupt` completes. A reload in progress is finished first.
-    pub(crate) async fn serve<T>(&mut self, interrupt: impl Future<Output = T>) -> Wakeup<T> {
+    /// Performs reloads until the agent ends or `external` completes. A reload in progress is finished first.
+    pub(crate) async fn run_until<T>(&mut self, external: impl Future<Output = T>) -> Wakeup<T> {
         let Self { config, running, reloader, .. } = self;
-        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::POLL_INTERVAL));
+        let mut external = std::pin::pin!(external);
+        let mut poll_files = tokio::time::interval(reload::POLL_INTERVAL);
         loop {
             tokio::select! {
-                value = &mut interrupt => return Wakeup::Interrupted(value),
-                ending = running.endings.recv() => return Wakeup::Ended(ending),
-                Some(client) = running.reloads.recv() => {
-                    let _ = client.send(reloader.reload(&running.live).await);
+                value = &mut external => return Wakeup::External(value),
+                exit_reason = running.endings.recv() => return Wakeup::Exited(exit_reason),
+                Some(responder) = running.reloads.recv() => {
+                    let _ = responder.send(reloader.reload(&running.live).await);
                 }
                 _ = poll_files.tick(), if config.auto_reload_config => {
                     if reloader.is_outdated() {
@@ -94,15 +97,17 @@ impl ManagedAgent {
         }
     }
 
-    /// After a leave, forgets the members unless the next start is to join them again.
-    pub(crate) fn forget_peers(&self) {
+    /// Forgets the members if `rejoin_after_leave` is set to false, so that the next start does not join them again.
+    pub(crate) fn forget_peers_after_leave(&self) {
         if self.config.leave.rejoin_after_leave == Some(false) {
             self.running.forget_peers();
         }
     }
 
+    /// Lets requests in progress finish, and stops the agent. Returns `code`.
     pub(crate) async fn stop(self, code: ExitCode) -> ExitCode {
         let handle = &self.running.handle;
+        // This fails if nothing waits for the stop: neither a server port nor a request to leave.
         if handle.stopping.send(()).is_ok() {
             // The server port takes no more requests. A write that it has taken must get its response.
             tokio::time::sleep(FLUSH_DELAY).await;

@@ -45,8 +45,12 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
     /// Decodes and handles one message of a connection.
     pub(super) async fn handle_message(&self, message: &[u8], client: SocketAddr, outbox: Outbox) {
         match message::decode_checked(message, || Request::from_bytes(message.to_vec(), client, Protocol::Tcp).ok()) {
-            Ok(request) => _ = self.handle_request::<_, TokioTime>(&request, outbox).await,
-            Err(rejection) => _ = self.reject(rejection, client, outbox).await,
+            Ok(request) => {
+                self.handle_request::<_, TokioTime>(&request, outbox).await;
+            }
+            Err(rejection) => {
+                self.reject(rejection, client, outbox).await;
+            }
         }
     }
 
@@ -63,11 +67,13 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
-        let (outcome, _) = message::respond_traced(read, &settings, &*shared.source, random, &mut response);
+        let (outcome, _) = message::respond_with_dependencies(read, &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {
             match shared.try_permit(&question, &needs) {
                 // Boxed, so that the future that is allocated for every request stays small.
-                Some(permit) => Box::pin(shared.finish(question, needs, permit, &settings, &mut response)).await,
+                Some(permit) => {
+                    Box::pin(shared.wait_and_respond(question, needs, permit, &settings, &mut response)).await
+                }
                 None => question.give_up(needs, &settings, &mut response),
             }
         }
@@ -114,6 +120,7 @@ async fn send(
     responder.send_response(builder.build(metadata, &answers, &authorities, [], &additionals)).await
 }
 
+/// Logs a failure to send.
 fn logged(sent: Result<ResponseInfo, NetError>) -> Option<ResponseInfo> {
     sent.inspect_err(|error| tracing::debug!(%error, "a DNS response could not be sent")).ok()
 }

@@ -18,9 +18,10 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 /// Returns the configuration once its advertised address is one that the other members can reach.
 pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -> Result<Resolved, StartError> {
     let start = clock::now();
-    let mut rejected = None;
+    let mut last_rejection = None;
     loop {
         let address = config.addresses.advertise;
+        // Before DHCP has finished, a machine has only a loopback address, and perhaps an IPv6 one.
         let may_precede_dhcp = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
         if !may_precede_dhcp {
             return Ok(config);
@@ -28,23 +29,31 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
         let Some(current) = sources.detect_address() else { return Ok(config) };
         config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
-        if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
-            // The name server may come with DHCP too.
-            let is_overdue = || address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL;
-            if is_usable(&config).await.unwrap_or_else(|| !address.is_loopback() && is_overdue()) {
+        let is_check_due = last_rejection.is_none_or(|(rejected, rejected_at)| {
+            rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
+        });
+        if is_check_due {
+            // The look-up may fail because the name server also comes with DHCP. Then an IPv4 address is accepted at once,
+            // and an IPv6 address only after IPv4 has had time to arrive.
+            let is_reachable = match is_usable(&config).await {
+                Some(is_usable) => is_usable,
+                None if address.is_loopback() => false,
+                None => address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL,
+            };
+            if is_reachable {
                 return Ok(config);
             }
             tracing::warn!(
                 "waiting for a network address: this agent joins other machines, which cannot reach it at {address}; \
                  to start at once, set bind_addr or advertise_addr"
             );
-            rejected = Some((address, clock::now()));
+            last_rejection = Some((address, clock::now()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// `None` if the members cannot be looked up.
+/// Whether the members that this agent will join can reach its address. `None` if they cannot be looked up.
 async fn is_usable(config: &Resolved) -> Option<bool> {
     let address = config.addresses.advertise;
     let mut names = config.join.names();

@@ -65,7 +65,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     // The data directory is locked first, so that a second agent in it changes nothing.
     let identity = NodeIdentity::load(config)?;
 
-    // Reading the log may take long, so a port that is taken is reported before.
+    // Ports are bound before the log is read, which may take long, so that a port in use is reported at once.
     let Network { facts, tls, client, sockets, grpc } = Network::open(config, options, &identity).await?;
 
     service_manager::loading();
@@ -98,8 +98,8 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     }));
     let reloadable = Reloadable::with_options(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
 
-    // What carries out the state machine's effects.
-    let (ending_sender, endings) = mpsc::unbounded_channel();
+    // The effect runner, with the threads and channels that it sends work to.
+    let (exit_sender, exit_receiver) = mpsc::unbounded_channel();
     let gossip_responses = Arc::new(PendingResponses::default());
     let mut threads = Vec::new();
     let mut runner = EffectRunner {
@@ -112,18 +112,18 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         prober: Prober::new(original_limits, config.check_config.agent_tls.then(|| Arc::clone(&tls))),
         disk: None,
         files: LocalWriter::start(local, Arc::clone(&handle)).map_err(StartError::Thread)?,
-        endings: ending_sender.clone(),
+        endings: exit_sender.clone(),
         peers: Vec::new(),
     };
     if let Some(log) = server_log {
-        let (queue, thread) = threads::spawn_disk(log, &handle, &ending_sender).map_err(StartError::Thread)?;
+        let (queue, thread) = threads::spawn_disk(log, &handle, &exit_sender).map_err(StartError::Thread)?;
         runner.disk = Some(queue);
         threads.push(thread);
     }
 
     // Spawning the tasks restores the client cache, which the first DNS query needs.
     let mut tasks = JoinSet::new();
-    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &ending_sender);
+    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &exit_sender);
 
     listeners::serve(&mut tasks, sockets, &reloadable, &gossip_responses).map_err(StartError::Socket)?;
     grpc.serve(&mut tasks, &dispatcher, &tls, &reloadable.dns);
@@ -135,7 +135,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     threads.push(threads::spawn_state_machine(agent, runner).map_err(StartError::Thread)?);
     tasks.spawn(liveness::notify_watchdog(Arc::clone(&handle)));
     let NodeIdentity { node_id, data_dir, .. } = identity;
-    Ok(RunningAgent { node_id, handle, endings, reloads, live: reloadable, tasks, threads, data_dir })
+    Ok(RunningAgent { node_id, handle, endings: exit_receiver, reloads, live: reloadable, tasks, threads, data_dir })
 }
 
 /// The state of the request path, with real clients for the services outside the cluster.
@@ -153,6 +153,7 @@ pub struct RunningAgent {
     pub endings: mpsc::UnboundedReceiver<ExitReason>,
     /// Requests to read the configuration again, each with the channel for its result.
     pub reloads: mpsc::Receiver<oneshot::Sender<Reloaded>>,
+    /// The components that a reload reconfigures. The dispatcher is one of them.
     pub live: Reloadable,
     tasks: JoinSet<()>,
     threads: Vec<JoinHandle<()>>,
@@ -171,7 +172,7 @@ impl RunningAgent {
         wan_peers::remove(dir.path());
     }
 
-    /// Stops at once: everything acknowledged is on the disk already.
+    /// Saves the client cache and stops at once: everything acknowledged is on the disk already. Returns `code`.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
         dispatcher.followed.lock().mark_unsaved();

@@ -35,7 +35,7 @@ pub(super) struct RecoveredState {
 
 /// A server's log store, for the disk thread.
 pub(super) struct ServerLog {
-    pub(super) store: Box<dyn store::Storage>,
+    pub(super) storage: Box<dyn store::Storage>,
     pub(super) reopen: Reopen,
 }
 
@@ -68,7 +68,7 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     let has_join_addresses = !config.join.names().is_empty();
     let log = log_store::open(data_dir, identity.node_id, has_peers || has_join_addresses)?;
 
-    // A server with an empty log must not start a second cluster beside one that it belongs to.
+    // Look for signs of an earlier cluster: a server that has lost its log must not bootstrap a second one beside it.
     let history = if log.has_orphans {
         History::Log
     } else if has_peers {
@@ -80,11 +80,11 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
         History::None
     };
     let now = clock::now();
-    let mut role = Role::start(role_config(config, identity.node_id), &log.found, log.store, rng, now)?;
+    let mut role = Role::start(role_config(config, identity.node_id), &log.recovered, log.snapshot, rng, now)?;
     role.set_integrity(log.integrity, now);
     role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
     role.set_history(history);
 
-    let reopen = log_store::reopening(data_dir, identity.node_id, role.tags().engine);
-    Ok((role, ServerLog { store: log.storage, reopen }))
+    let reopen = log_store::reopener(data_dir, identity.node_id, role.tags().engine);
+    Ok((role, ServerLog { storage: log.storage, reopen }))
 }

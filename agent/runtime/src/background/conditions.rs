@@ -25,7 +25,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Deserialize, Serialize)]
 struct ConditionsFile {
     format: u32,
-    /// The start of the agent that has written it.
+    /// `DataDir::starts` of the agent that wrote the file, so that a file of an earlier run is ignored.
     start: Option<u64>,
     conditions: Vec<Condition>,
 }
@@ -54,12 +54,16 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
             save_changes(conditions, dir).await;
         }
     };
-    tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save, examine_packet_size(&dispatcher));
+    tokio::join!(
+        tasks::conditions::run(&*dispatcher, conditions, machine),
+        save,
+        detect_large_packet_loss(&dispatcher)
+    );
 }
 
 /// After a lost response, finds out whether only large ones are lost.
-async fn examine_packet_size(dispatcher: &Dispatcher) {
-    let mut suspect = None;
+async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
+    let mut suspect: Option<std::net::SocketAddr> = None;
     loop {
         if suspect.is_none() {
             dispatcher.client.response_lost.notified().await;
@@ -69,7 +73,8 @@ async fn examine_packet_size(dispatcher: &Dispatcher) {
         let probes = servers.iter().map(|server| dispatcher.client.loses_large_packets(*server));
         let found = servers.iter().zip(join_all(probes).await).find_map(|(server, loses)| loses.then_some(*server));
         // A single failure may be a pause of the server, so it takes two in a row.
-        let confirmed = std::mem::replace(&mut suspect, found).and(found);
+        let confirmed = if suspect.is_some() { found } else { None };
+        suspect = found;
         let detail =
             confirmed.map(|server| format!("the server at {server} responds to small requests, but not to large ones"));
         let condition = detail.map(|detail| Condition::new(ConditionKind::LargePackets, detail));

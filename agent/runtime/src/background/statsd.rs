@@ -1,7 +1,6 @@
 //! Sends the agent's metrics to statsd, statsite and DogStatsD each second.
-//!
-//! Durations are summed up where they are measured, so that each is sent as its least and its greatest value and the mean
-//! of the others, at the rate at which they stand for the rest. The receiver sees the right number, sum and extremes.
+//! Durations are aggregated where they are measured. A timer is therefore sent as its minimum, its maximum, and the mean
+//! of the other values with a matching sample rate. The receiver sees the right number, sum and extremes.
 
 use crate::handle::Handle;
 use crate::net::dial;
@@ -155,16 +154,16 @@ fn durations(sample: &Sample) -> Vec<String> {
 }
 
 fn line<T>(name: &str, row: &Row<T>, tags: Option<&[String]>, value: &str) -> String {
-    let plain = |text: &str| text.replace([':', '|', '@', ' ', '\n', ','], "_");
-    let mut line = plain(name);
-    let Some(own) = tags else {
-        row.labels.iter().filter(|(_, label)| !label.is_empty()).for_each(|(_, label)| {
-            let _ = write!(line, ".{}", plain(label));
-        });
+    let sanitize = |text: &str| text.replace([':', '|', '@', ' ', '\n', ','], "_");
+    let mut line = sanitize(name);
+    let Some(configured_tags) = tags else {
+        for (_, label) in row.labels.iter().filter(|(_, label)| !label.is_empty()) {
+            let _ = write!(line, ".{}", sanitize(label));
+        }
         return format!("{line}:{value}");
     };
-    let labels = row.labels.iter().map(|(label, value)| format!("{label}:{}", plain(value)));
-    let tags: Vec<String> = labels.chain(own.iter().cloned()).collect();
+    let labels = row.labels.iter().map(|(label, value)| format!("{label}:{}", sanitize(value)));
+    let tags: Vec<String> = labels.chain(configured_tags.iter().cloned()).collect();
     if tags.is_empty() { format!("{line}:{value}") } else { format!("{line}:{value}|#{}", tags.join(",")) }
 }
 

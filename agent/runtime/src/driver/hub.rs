@@ -17,7 +17,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long views are left to gather while no read waits. Each would otherwise wake the thread.
+/// How long the thread sleeps between views while no read waits. Otherwise every write would wake it.
 const IDLE_DELAY: Duration = Duration::from_millis(10);
 
 type ResultSender = oneshot::Sender<Result<Found, Full>>;
@@ -67,7 +67,7 @@ impl Hub {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let Some(waiter) = Waiter::of(read, id, clock::now()) else { return Err(Unheard::Full(Full)) };
         let (sender, found) = oneshot::channel();
-        let guard = Cancel { hub: self, id };
+        let guard = CancelOnDrop { hub: self, id };
         let _ = self.messages.send(Message::Wait(Waiter { deadline, ..waiter }, sender));
         self.thread.unpark();
         let found = found.await;
@@ -126,19 +126,19 @@ impl Workers {
 }
 
 /// Removes a waiting read when its caller goes away.
-struct Cancel<'a> {
+struct CancelOnDrop<'a> {
     hub: &'a Hub,
     id: WaitId,
 }
 
-impl Cancel<'_> {
+impl CancelOnDrop<'_> {
     /// The response has arrived: there is nothing to remove.
     fn disarm(mut self) {
         self.id = 0;
     }
 }
 
-impl Drop for Cancel<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if self.id == 0 {
             return;
@@ -194,8 +194,12 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
             Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
                 match hub.wait(waiter, &mut answers) {
-                    Ok(()) => drop(waiters.insert(id, sender)),
-                    Err(full) => drop(sender.send(Err(full))),
+                    Ok(()) => {
+                        waiters.insert(id, sender);
+                    }
+                    Err(full) => {
+                        let _ = sender.send(Err(full));
+                    }
                 }
             }
             Ok(Message::Cancel(id)) => {
@@ -234,11 +238,11 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
 
 fn count(meter: &Meter, counters: Counters) {
     let Counters { evaluations, encodes, answers } = counters;
-    for (event, times) in
+    for (metric, times) in
         [(Metric::HubEvaluation, evaluations), (Metric::HubEncode, encodes), (Metric::HubAnswer, answers)]
     {
         if times > 0 {
-            meter.count_each(event, times);
+            meter.count_each(metric, times);
         }
     }
 }

@@ -35,16 +35,20 @@ type Waiters = HashMap<Ticket, oneshot::Sender<Answer>>;
 /// State shared between the state machine's thread and its callers.
 #[derive(Debug)]
 pub struct Handle {
+    /// The agent's identity, and its configuration at the start.
     pub facts: Arc<Facts>,
     pub mailbox: Mailbox,
+    /// The latest view of the replicated state.
     pub view: ArcSwap<View>,
+    /// The latest view of this agent's registrations and of the members.
     pub local: ArcSwap<LocalView>,
+    /// The metrics.
     pub meter: Meter,
     /// How metrics are named, and which are shown.
     pub telemetry: ArcSwap<Telemetry>,
     /// Rises whenever leader, epoch, readiness or the living servers change, so that waiting requests are retried.
     pub leadership: watch::Sender<u64>,
-    /// The key that seals gossip.
+    /// The primary gossip key.
     pub gossip_key: ArcSwapOption<Key>,
     /// The TLS configuration with which members are confirmed as servers.
     pub(crate) probe_tls: ArcSwapOption<Tls>,
@@ -56,14 +60,14 @@ pub struct Handle {
     pub(crate) stopping: watch::Sender<()>,
     /// Has a receiver for each write and each forwarded request that a stop waits for.
     pub(crate) in_flight: watch::Sender<()>,
-    /// Set by a leave without `rejoin_after_leave`. Held while a list of peers is written.
+    /// Set by a leave if `rejoin_after_leave` is false. Locked while the peers are written, so that no write undoes that.
     pub(crate) has_forgotten_peers: Mutex<bool>,
     tickets: AtomicU64,
     waiting: Mutex<Waiters>,
 }
 
 impl Handle {
-    /// Reads from the agent's present state.
+    /// Calls `read` with the current views, and with a caller that has every permission.
     pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
         let view = self.view.load_full();
         let local = self.local.load_full();
@@ -100,7 +104,7 @@ impl Handle {
     /// Publishes a local view, unless readers have a newer one. Both the state machine's thread and the hub's call it, the latter
     /// before it responds from that view: the client's next read must not show an older one.
     pub fn show_local(&self, local: &Arc<LocalView>) {
-        self.local.rcu(|shown| Arc::clone(if shown.version < local.version { local } else { shown }));
+        self.local.rcu(|current| Arc::clone(if current.version < local.version { local } else { current }));
     }
 
     /// A new, unique ticket.
@@ -124,10 +128,11 @@ impl Handle {
         if self.mailbox.push(Lane::Calls, event(ticket)).is_err() {
             return Answer::Unserved(Unserved::Busy);
         }
-        let answered = tokio::time::timeout(time_until(deadline), answer).await;
+        let response = tokio::time::timeout(time_until(deadline), answer).await;
         drop(guard);
-        match answered {
+        match response {
             Ok(Ok(answer)) => answer,
+            // The event was queued, so it may still take effect.
             Ok(Err(_)) | Err(_) => Answer::Unknown,
         }
     }
@@ -181,9 +186,9 @@ impl Handle {
         self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 
-    /// Passes reloaded settings to the state machine.
-    pub async fn configure(&self, owned: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
-        self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(owned), shown }).await
+    /// Passes reloaded settings to the state machine. `shown` is the configuration as `agent/self` returns it.
+    pub async fn configure(&self, settings: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
+        self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(settings), shown }).await
     }
 
     /// Joins through these addresses.

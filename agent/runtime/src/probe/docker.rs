@@ -28,7 +28,8 @@ pub(super) fn host() -> String {
     host.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
-/// The programs whose run has ended before them, oldest first. Docker does not end one when its client hangs up.
+/// Programs that outlived their check, oldest first: Docker does not end one when its client hangs up. The check stays
+/// critical until its program has ended.
 #[derive(Debug, Default)]
 pub(super) struct UnfinishedPrograms(Mutex<VecDeque<Program>>);
 
@@ -46,12 +47,15 @@ impl UnfinishedPrograms {
 }
 
 /// Records its program, if it still has one when it is dropped.
-struct RunGuard<'a>(&'a UnfinishedPrograms, Option<Program>);
+struct RunGuard<'a> {
+    unfinished: &'a UnfinishedPrograms,
+    program: Option<Program>,
+}
 
 impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
-        let mut programs = self.0.lock();
-        programs.extend(self.1.take());
+        let mut programs = self.unfinished.lock();
+        programs.extend(self.program.take());
         if programs.len() > UNFINISHED_MAX {
             programs.pop_front();
         }
@@ -69,8 +73,8 @@ pub(super) async fn run(
     match exec(unfinished, host, container, args, output_max).await {
         Ok((code, output)) => Outcome::Exited { code, output },
         Err(error) => {
-            let place = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
-            failed(&format!("Docker at {place}"), "", &*error)
+            let location = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
+            failed(&format!("Docker at {location}"), "", &*error)
         }
     }
 }
@@ -96,14 +100,14 @@ async fn exec(
     let created = docker.send(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
     let created = read_json(created).await?;
     let id = created["Id"].as_str().ok_or("the answer names no program")?;
-    let mut guard = RunGuard(unfinished, Some(Program { command, id: id.to_owned() }));
+    let mut guard = RunGuard { unfinished, program: Some(Program { command, id: id.to_owned() }) };
     let started = docker.send(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
         read_json(started).await?;
         return Err("the program was not started".into());
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
-    guard.1 = None;
+    guard.program = None;
     let ended = read_json(docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))

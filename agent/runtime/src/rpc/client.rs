@@ -61,7 +61,7 @@ const _: () = assert!(STREAM_WINDOW as usize * CALLS_MAX < CONNECTION_WINDOW as 
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
 
-/// A request by its path. It is encoded when the server turns out to have that path.
+/// One version of a request: its path, and its encoder, which is called only if that path is chosen.
 pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 
 /// All connections of this agent to servers.
@@ -69,18 +69,22 @@ pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 pub struct Client {
     hello: Mutex<Hello>,
     tls: Arc<Tls>,
+    /// The local address to connect from.
     source: Option<IpAddr>,
-    /// Replacing it ends all connections.
+    /// Each connection holds a weak reference to it, so replacing it ends all connections.
     permit: ArcSwap<()>,
     /// A request was sent, and got no response.
     pub(crate) response_lost: Notify,
     pub(super) pool: ConnectionPool,
     pub(super) batches: PendingBatches,
+    /// Limits the memory of large responses.
     responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
+    /// The open streams of consensus messages.
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
+    /// The number of the next stream of consensus messages.
     pub(super) streams: AtomicU64,
-    from: OnceLock<EngineId>,
+    engine_id: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
     pub hello_failed: Notify,
 }
@@ -99,7 +103,7 @@ impl Client {
             state: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
-            from: OnceLock::new(),
+            engine_id: OnceLock::new(),
             hello_failed: Notify::new(),
         }
     }
@@ -120,7 +124,7 @@ impl Client {
         lock(&self.hello).cluster
     }
 
-    /// Changes how this agent introduces itself.
+    /// Changes the greeting that this agent sends on new connections.
     pub fn introduce(&self, change: impl FnOnce(&mut Hello)) {
         change(&mut lock(&self.hello));
     }
@@ -130,14 +134,14 @@ impl Client {
         lock(&self.hello).clone()
     }
 
-    /// Sets the engine that sends this agent's messages.
-    pub fn sign(&self, from: EngineId) {
-        let _ = self.from.set(from);
+    /// Sets the engine ID that this server's consensus messages name as their sender. No cryptography is involved.
+    pub fn sign(&self, engine_id: EngineId) {
+        let _ = self.engine_id.set(engine_id);
     }
 
     /// The engine of this server.
     pub fn engine(&self) -> Option<EngineId> {
-        self.from.get().copied()
+        self.engine_id.get().copied()
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
@@ -174,9 +178,8 @@ impl Client {
     pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
         let Ok(ServerConnection { mut sender, paths, .. }) = self.connect(to).await else { return false };
         let echo = async {
-            whole(post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?.into_body(), MESSAGE_MAX)
-                .await
-                .ok()
+            let response = post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?;
+            whole(response.into_body(), MESSAGE_MAX).await.ok()
         };
         paths.serve(rpc::ECHO) && tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
     }
@@ -203,12 +206,8 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let response_body = first_request(
-            &mut self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?,
-            request,
-            ENROLMENT_TIMEOUT,
-        )
-        .await?;
+        let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
+        let response_body = first_request(&mut sender, request, ENROLMENT_TIMEOUT).await?;
         String::from_utf8(response_body.into()).or(Err(Failed::Lost))
     }
 
@@ -331,7 +330,8 @@ impl Client {
     ) -> Result<Option<Bytes>, Failed> {
         let class = class_of(path);
         let pooled = self.pool.get(to, class);
-        if !pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
+        let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
+        if !connection.as_ref().map_err(Failed::clone)?.paths.serve(path) {
             return Ok(None);
         }
         let requests: [Candidate<'_>; 1] = [(path, &|| body.clone())];
@@ -416,7 +416,8 @@ impl Client {
     }
 }
 
-/// A request that was never sent is reported as cancelled. One that a stopping server has not read gets its GOAWAY.
+/// Decides whether a failed request may have had an effect. It had none if hyper cancelled it before sending, or if a
+/// stopping server refused it with GOAWAY.
 fn failure(error: &hyper::Error) -> Failed {
     let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
     let is_unread =

@@ -168,7 +168,7 @@ struct Intervals {
     total: Samples,
     /// The agent's counters when the interval began.
     counts: Counts,
-    /// What was not sent yet to statsd, and the agent's counters when the last was.
+    /// The samples that statsd has not got yet, and the agent's counters at the last send.
     unsent: Samples,
     sent: Counts,
 }
@@ -249,7 +249,7 @@ impl Meter {
     /// Records `times` events of this duration each.
     pub fn took_each(&self, metric: Metric, times: usize, span: Duration) {
         self.recorders[ROUTES.len() + metric as usize].add(times as u64, ms(span));
-        if let Some(position) = HISTOGRAMS.iter().position(|(shown, _)| *shown == metric) {
+        if let Some(position) = HISTOGRAMS.iter().position(|(candidate, _)| *candidate == metric) {
             self.histograms[position].add(times as u64, span);
         }
     }
@@ -283,18 +283,19 @@ impl Meter {
     /// Moves what the recorders hold into the current interval and the total.
     fn collect(&self, intervals: &mut Intervals) {
         for (position, recorder) in self.recorders.iter().enumerate() {
-            let seen = recorder.take();
-            intervals.current[position].merge(&seen);
-            intervals.total[position].merge(&seen);
-            intervals.unsent[position].merge(&seen);
+            let sample = recorder.take();
+            intervals.current[position].merge(&sample);
+            intervals.total[position].merge(&sample);
+            intervals.unsent[position].merge(&sample);
         }
     }
 
     /// On the leader: records the time since it heard from each other server.
     pub(crate) fn record_contacts(&self, view: &View) {
         let others = view.servers.iter().filter(|server| view.leading && !server.leader);
-        let spans = others.filter_map(|server| server.health?.last_contact);
-        spans.for_each(|span| self.took(Metric::LastContact, span));
+        for span in others.filter_map(|server| server.health?.last_contact) {
+            self.took(Metric::LastContact, span);
+        }
     }
 
     /// Ends the current interval.
@@ -327,7 +328,7 @@ impl Meter {
         Report { gauges: self.gauges(context), ..report }
     }
 
-    /// Everything since the last call, for a server that adds it up.
+    /// Everything since the last call, for statsd.
     pub fn unsent(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
         let mut intervals = self.intervals();
@@ -343,8 +344,8 @@ impl Meter {
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
         let (routes, events) = intervals.total.split_at(ROUTES.len());
-        let asked = [Metric::DomainQuery, Metric::RpcRequest].map(|metric| &events[metric as usize]);
-        routes.iter().chain(asked).map(|sample| sample.count).sum()
+        let requests = [Metric::DomainQuery, Metric::RpcRequest].map(|metric| &events[metric as usize]);
+        routes.iter().chain(requests).map(|sample| sample.count).sum()
     }
 
     /// Everything since the start.
@@ -355,7 +356,7 @@ impl Meter {
         let report = rows(intervals.begun_ms, &intervals.total, counts);
         drop(intervals);
         let histograms =
-            HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), intervals)| Row::new(name, intervals.read()));
+            HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), buckets)| Row::new(name, buckets.read()));
         Report { gauges: self.gauges(context), histograms: histograms.collect(), ..report }
     }
 
@@ -375,15 +376,18 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
-        gauges.extend(self.state.get().into_iter().flat_map(|state| peer_gauges(state, *now)));
+        if let Some(state) = self.state.get() {
+            gauges.extend(peer_gauges(state, *now));
+        }
         let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
-        gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));
+        gauges.extend(
+            active.iter().map(|condition| Row::new("lictor.condition", 1.0).with("condition", condition.kind.name())),
+        );
         let busiest = self.clients.busiest().into_iter();
-        gauges
-            .extend(busiest.map(|(client, asked)| {
-                Row::new("lictor.dns.clients", asked as f64).with("client", client.to_string())
-            }));
+        gauges.extend(busiest.map(|(client, queries)| {
+            Row::new("lictor.dns.clients", queries as f64).with("client", client.to_string())
+        }));
         let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
         if let Some(memory) = machine::own_memory() {
@@ -480,8 +484,8 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     .map(|(name, count)| Row::new(name, Sample::ones(count)))
     .into();
     for (template, name) in QUERIES {
-        let asked = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
-        counters.push(Row::new(name, Sample::ones(asked.map(|(_, sample)| sample.count).sum())));
+        let requests = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
+        counters.push(Row::new(name, Sample::ones(requests.map(|(_, sample)| sample.count).sum())));
     }
     for ((_, kind, name), sample) in METRICS.iter().zip(events) {
         let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
@@ -495,7 +499,7 @@ fn path(route: &Route) -> String {
     route.pattern.path("_").trim_start_matches('/').replace('/', ".")
 }
 
-/// Those of other datacenters and of monitors.
+/// The gauges of other datacenters and of monitors.
 fn peer_gauges(state: &lictor_api::state::State, now: Instant) -> impl Iterator<Item = Row<f64>> {
     let wan = state.federation().status(now);
     let lag = wan.replication.lag(now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64()));

@@ -49,7 +49,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 /// Where clients wait for the instances of a service.
 const WATCHED_PATHS: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
 
-/// The certificates of services that an agent has cached.
+/// Empty, and only part of the public API. Leaf certificates are cached in the request path's `State`.
 #[derive(Debug, Default)]
 pub struct Leaves(());
 
@@ -59,9 +59,12 @@ pub struct Dispatcher {
     pub handle: Arc<Handle>,
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,
+    /// The clients that stream the log (`agent/monitor`).
     pub monitor: Arc<Monitor>,
     pub streams: Arc<WatchStreams>,
+    /// Holds nothing.
     pub leaves: Leaves,
+    /// Resolves tokens to callers, and holds the agent's own tokens.
     pub speakers: TokenResolver,
     pub(crate) state: Arc<State>,
     /// For tokens that are set over the API; `None` if they are not persisted.
@@ -72,12 +75,14 @@ pub struct Dispatcher {
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
     backups: Arc<Semaphore>,
+    /// `rpc_hold_timeout`: how long a request waits for a leader.
     hold: Duration,
     recent: Recent,
     pub rates: RateLimiter,
     mdns: MdnsDiscovery,
     /// The client cache.
     pub followed: ClientCache,
+    /// Which local clients use which services.
     pub dependencies: Dependencies,
 }
 
@@ -140,7 +145,8 @@ impl Dispatcher {
 
     /// Begins the audit record of a request. This precedes the request, which may delete its own token.
     pub(crate) async fn begin_audit(&self, call: &Call) -> Option<AuditRecord<'_>> {
-        Some(Box::pin(AuditRecord::begin(self, self.audit.as_ref()?, call)).await)
+        let audit = self.audit.as_ref()?;
+        Some(Box::pin(AuditRecord::begin(self, audit, call)).await)
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.
@@ -178,10 +184,10 @@ impl Dispatcher {
 
     /// Serves a request from an HTTP listener, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
-        let begun = clock::now();
+        let start = clock::now();
         let (reply, route) = dispatch::serve(self, &call).await;
         if let Some(route) = route {
-            self.served(route, &call, &reply, clock::now().since(begun));
+            self.served(route, &call, &reply, clock::now().since(start));
         }
         answer::finish(reply, &self.handle.facts)
     }
@@ -203,8 +209,7 @@ impl Dispatcher {
         if route.served_by == ServedBy::Agent && call.method != Method::Get {
             let method = call.method.as_str();
             let path = call.path.as_str();
-            let from = call.source;
-            let from = from.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
+            let from = call.source.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
             if reply.status < 400 {
                 tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
             } else {
@@ -245,8 +250,8 @@ impl Dispatcher {
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
             // A small file, which rarely changes.
-            let file = tokio::task::block_in_place(|| lock(file).store(which, &secret));
-            if let Err(problem) = file {
+            let stored = tokio::task::block_in_place(|| lock(file).store(which, &secret));
+            if let Err(problem) = stored {
                 tracing::error!("{problem}");
             }
         }
@@ -281,11 +286,11 @@ impl Dispatcher {
     }
 
     /// Counts a request to another server.
-    fn count_rpc<T>(&self, answer: Result<T, Failed>) -> Result<T, Failed> {
+    fn count_rpc<T>(&self, result: Result<T, Failed>) -> Result<T, Failed> {
         self.handle.meter.count(Metric::ClientRpc, 1);
-        if answer.is_err() {
+        if result.is_err() {
             self.handle.meter.count(Metric::ClientRpcFailed, 1);
         }
-        answer
+        result
     }
 }

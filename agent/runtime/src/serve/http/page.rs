@@ -1,7 +1,6 @@
-//! The web page: the files of `ui/`, which are part of the program, or those of a directory.
-//!
-//! All paths below that of the page lead to its one document, unless they name a file: the page itself reads its address.
-//! Addresses of Consul's page lead to the same things.
+//! Serves the web UI: the files of `ui/`, which are embedded in the binary, or those of a configured directory.
+//! The UI is a single-page application: every path that names no file gets `index.html`, whose script does the routing.
+//! URLs of Consul's UI are redirected to their equivalents.
 
 use lictor_api::call::{Method, Reply};
 use lictor_config::{Resolved, UiConfig};
@@ -76,17 +75,17 @@ const FILES: &[(&str, &[u8])] = embed![
     "views/sessions.js",
 ];
 
-/// What the page may load and do: nothing but its own files and this agent's API.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+/// The UI may load nothing but its own files and this agent's API.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The views of the page, by the first part of their addresses.
+/// The first path segment of each of the UI's views.
 const VIEWS: [&str; 8] = ["services", "intentions", "nodes", "keys", "sessions", "changes", "cluster", "access"];
 
 /// Maximum size of a file in the directory, in bytes.
 const SIZE_MAX: u64 = 16 << 20;
 
-/// What the page must know before it has a token, as attributes of its document. Only the node's name can hold a quote.
+/// HTML attributes with what the UI must know before it has a token. Only the node's name needs escaping.
 pub fn about(config: &Resolved) -> String {
     let datacenter = &config.datacenter;
     let domain = config.dns_config.domain.trim_end_matches('.');
@@ -95,39 +94,49 @@ pub fn about(config: &Resolved) -> String {
     format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)
 }
 
-/// Responds to a request for the web UI; `None` if it is for something else. `known`: the version that the browser has.
-pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, known: &str) -> Option<Reply> {
-    let reads = matches!(method, Method::Get | Method::Head);
-    if !config.enabled || !reads {
+/// Responds to a request for the web UI; `None` if it is for something else. `attributes` is the result of [`about`].
+pub async fn answer(
+    config: &UiConfig,
+    attributes: &str,
+    method: Method,
+    path: &str,
+    if_none_match: &str,
+) -> Option<Reply> {
+    let is_read = matches!(method, Method::Get | Method::Head);
+    if !config.enabled || !is_read {
         return None;
     }
     let Some(rest) = path.strip_prefix(&config.path) else {
-        let leads_here = path == "/" || path == config.path.trim_end_matches('/');
-        return leads_here.then(|| Reply::empty(307).with("location", config.path.clone()));
+        let is_ui_root = path == "/" || path == config.path.trim_end_matches('/');
+        return is_ui_root.then(|| Reply::empty(307).with("location", config.path.clone()));
     };
     let (name, content) = match &config.dir {
         Some(dir) => from_dir(dir, rest).await?,
-        None => match translated(rest) {
+        None => match translate_consul_path(rest) {
             Some(own) => {
-                let location = format!("{}{own}{}", config.path, datacenter_query(rest, about));
+                let location = format!("{}{own}{}", config.path, datacenter_query(rest, attributes));
                 return Some(Reply::empty(307).with("location", location));
             }
             None => built_in(rest),
         },
     };
-    let content = if name == DOCUMENT { filled(&content, &config.path, about) } else { content };
-    Some(shown(&name, &content, known))
+    let content = if name == DOCUMENT { fill_in_document(&content, &config.path, attributes) } else { content };
+    Some(file_response(&name, &content, if_none_match))
 }
 
-/// Selects the datacenter with which an address of Consul's page begins, unless it is the agent's own.
-fn datacenter_query(path: &str, about: &str) -> String {
+/// The query string that selects the datacenter in a path of Consul's UI. Empty for the agent's own datacenter.
+fn datacenter_query(path: &str, attributes: &str) -> String {
     let name = path.split('/').next().unwrap_or_default();
     let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    if is_name && !about.starts_with(&format!("data-dc=\"{name}\"")) { format!("?dc={name}") } else { String::new() }
+    if is_name && !attributes.starts_with(&format!("data-dc=\"{name}\"")) {
+        format!("?dc={name}")
+    } else {
+        String::new()
+    }
 }
 
-/// What an address of Consul's page, which begins with a datacenter, is called here.
-fn translated(path: &str) -> Option<String> {
+/// The equivalent of a path of Consul's UI, which begins with a datacenter. `None` for any other path.
+fn translate_consul_path(path: &str) -> Option<String> {
     let (datacenter, path) = path.split_once('/')?;
     let (view, rest) = path.split_once('/').unwrap_or((path, ""));
     if VIEWS.contains(&datacenter) {
@@ -135,7 +144,7 @@ fn translated(path: &str) -> Option<String> {
     }
     let segments: Vec<&str> = rest.split('/').filter(|segment| !segment.is_empty()).collect();
     Some(match (view, segments.as_slice()) {
-        // What follows the id is a tab of Consul's page.
+        // What follows the id is a tab of Consul's UI.
         ("services", [name, "instances", node, id, ..]) => format!("services/{name}/instances/{node}/{id}"),
         ("routing-config", [name]) => format!("services/{name}"),
         ("services" | "nodes", [name, ..]) => format!("{view}/{name}"),
@@ -154,15 +163,15 @@ fn translated(path: &str) -> Option<String> {
 }
 
 fn built_in(path: &str) -> (String, Cow<'static, [u8]>) {
-    let file = FILES.iter().find(|(name, _)| *name == path).unwrap_or(&FILES[0]);
-    (file.0.to_owned(), Cow::Borrowed(file.1))
+    let (name, content) = *FILES.iter().find(|(name, _)| *name == path).unwrap_or(&FILES[0]);
+    (name.to_owned(), Cow::Borrowed(content))
 }
 
-/// A file of the directory, or its document.
+/// The name and content of a file in the directory, or else of its `index.html`.
 async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)> {
-    // Only plain names, so that nothing outside of the directory can be meant.
-    let plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
-    if path.split('/').all(plain)
+    // Only plain names, to prevent path traversal.
+    let is_plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
+    if path.split('/').all(is_plain)
         && let Some(content) = read(&dir.join(path)).await
     {
         return Some((path.to_owned(), Cow::Owned(content)));
@@ -171,21 +180,21 @@ async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)
 }
 
 async fn read(path: &Path) -> Option<Vec<u8>> {
-    let found = tokio::fs::metadata(path).await.ok()?;
-    if !found.is_file() || found.len() > SIZE_MAX {
+    let metadata = tokio::fs::metadata(path).await.ok()?;
+    if !metadata.is_file() || metadata.len() > SIZE_MAX {
         return None;
     }
     tokio::fs::read(path).await.ok()
 }
 
-/// The document with the addresses of its files, and what it must know about the agent.
-fn filled(document: &[u8], path: &str, about: &str) -> Cow<'static, [u8]> {
-    let text = String::from_utf8_lossy(document).replace("data-agent", about);
+/// Inserts the agent's attributes, and replaces `/ui/` in links by the configured path.
+fn fill_in_document(document: &[u8], path: &str, attributes: &str) -> Cow<'static, [u8]> {
+    let text = String::from_utf8_lossy(document).replace("data-agent", attributes);
     Cow::Owned(text.replace("\"/ui/", &format!("\"{path}")).into_bytes())
 }
 
-fn shown(name: &str, content: &[u8], known: &str) -> Reply {
-    let kind = match name.rsplit_once('.').map_or("", |(_, ending)| ending) {
+fn file_response(name: &str, content: &[u8], if_none_match: &str) -> Reply {
+    let content_type = match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
         "html" => "text/html; charset=utf-8",
         "css" => "text/css; charset=utf-8",
         "js" => "text/javascript; charset=utf-8",
@@ -198,13 +207,13 @@ fn shown(name: &str, content: &[u8], known: &str) -> Reply {
     };
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
-    let version = format!("\"{:016x}\"", hasher.finish());
-    let reply = if known == version { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
+    let etag = format!("\"{:016x}\"", hasher.finish());
+    let reply = if if_none_match == etag { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
     reply
-        .with("content-type", kind)
-        .with("etag", version)
+        .with("content-type", content_type)
+        .with("etag", etag)
         .with("cache-control", "no-cache")
-        .with("content-security-policy", POLICY)
+        .with("content-security-policy", CONTENT_SECURITY_POLICY)
         .with("x-content-type-options", "nosniff")
         .with("referrer-policy", "no-referrer")
 }
@@ -280,7 +289,7 @@ mod tests {
         let version = first.header("etag").expect("a version");
         let again = answer(&config(), "", Method::Get, "/ui/page.css", version).await.expect("a file");
         assert_eq!((again.status, again.body.len()), (304, 0));
-        assert_eq!(first.header("content-security-policy"), Some(POLICY));
+        assert_eq!(first.header("content-security-policy"), Some(CONTENT_SECURITY_POLICY));
     }
 
     #[tokio::test]

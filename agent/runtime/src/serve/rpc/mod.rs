@@ -81,7 +81,7 @@ pub(super) struct Connection {
     bytes: Arc<Semaphore>,
     /// Limits the calls in batches, which the limit of HTTP/2 streams does not cover.
     pub(super) batched: Arc<Semaphore>,
-    /// Held until the greeting shows whether the caller is of another datacenter.
+    /// A clone of the socket, to set its options if the greeting shows that the caller is of another datacenter.
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
 }
@@ -136,7 +136,7 @@ async fn connection(
             let connection = Arc::clone(&connection);
             // Boxed, since hyper and tokio would each copy it several times.
             Box::pin(async move {
-                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
+                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason)))
             })
         }
     });
@@ -192,7 +192,8 @@ impl Connection {
         let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
         let _in_flight = self.dispatcher.handle.in_flight.subscribe();
-        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BodyError::Broken))??, permit)))
+        let bytes = timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BodyError::Broken))??;
+        Ok(Some((bytes, permit)))
     }
 
     async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
@@ -278,13 +279,15 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             }
         }
         Endpoint::Unary(request @ Unary::Remote { .. }) => {
-            Response::new(Either::Right(connection.pacer.pace(connection.unary(request, body).await?.0)))
+            let Message(parts) = connection.unary(request, body).await?;
+            Response::new(Either::Right(connection.pacer.pace(parts)))
         }
         Endpoint::Unary(request) => {
-            connection.with_leader(Either::Left(SlicedBody(connection.unary(request, body).await?.0)))
+            let Message(parts) = connection.unary(request, body).await?;
+            connection.with_leader(Either::Left(SlicedBody(parts)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
-        Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
+        Endpoint::Follow => streamed(follow::serve(body, dispatcher).await?),
         Endpoint::Subscribe { format, status } => {
             let connection = Arc::clone(connection);
             let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
@@ -308,22 +311,22 @@ impl From<BodyError> for PortError {
     }
 }
 
-fn refusal(why: &PortError) -> PortResponse {
-    let status = match why {
+fn refusal(reason: &PortError) -> PortResponse {
+    let status = match reason {
         PortError::Path(_) => StatusCode::NOT_FOUND,
         PortError::Malformed(_) => StatusCode::BAD_REQUEST,
         PortError::Unserved(_) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::FORBIDDEN,
     };
-    reply(status, why.to_string())
+    reply(status, reason.to_string())
 }
 
 /// The certificate or the settings for a new agent, or the reason for a refusal.
 fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentError>) -> PortResponse {
     match result {
         Ok(body) => reply(StatusCode::OK, body),
-        Err(EnrolmentError::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-        Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
+        Err(EnrolmentError::Unserved(reason)) => reply(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
+        Err(reason) => reply(StatusCode::FORBIDDEN, reason.to_string()),
     }
 }
 
@@ -336,7 +339,7 @@ async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Di
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
             match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
-                Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
+                Err(Failed::Refused(reason)) => reply(StatusCode::FORBIDDEN, reason),
                 Err(Failed::NotSent | Failed::Lost) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
             }
         }
@@ -364,15 +367,15 @@ async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Po
     Ok(match connection.dispatcher.save_forwarded(request, &token).await {
         Ok(Ok((saved, archive))) => backup_response(saved, archive),
         Ok(Err(denial)) => refuse_backup(denial.into(), true),
-        Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
+        Err(reason) => reply(StatusCode::OK, backup_head(Err(reason))),
     })
 }
 
 /// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
 /// knows this address, but means the server that had it before.
 async fn sender(frames: &mut FrameReader<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BodyError> {
-    let signature: Signature =
-        rpc::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+    let first = frames.next().await?.ok_or(BodyError::Broken)?;
+    let signature: Signature = rpc::decode(&first).or(Err(BodyError::Broken))?;
     if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BodyError::Broken) }
 }
 
@@ -399,7 +402,8 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
     let from = sender(&mut frames, dispatcher).await?;
     // As above: a sender without a cluster has nothing to send.
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
-    let envelope = Envelope::decode(&frames.next().await?.ok_or(BodyError::Broken)?).or(Err(BodyError::Broken))?;
+    let encoded = frames.next().await?.ok_or(BodyError::Broken)?;
+    let envelope = Envelope::decode(&encoded).or(Err(BodyError::Broken))?;
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
         if let Err(damaged) = restore.feed(&chunk) {
@@ -408,11 +412,8 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
         }
     }
     let store = restore.finish().or(Err(BodyError::Broken))?;
-    match dispatcher
-        .handle
-        .mailbox
-        .push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) })
-    {
+    let event = Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) };
+    match dispatcher.handle.mailbox.push(Lane::Consensus, event) {
         Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),
         Err(_) => Ok(reply(StatusCode::TOO_MANY_REQUESTS, Unserved::Busy.to_string())),
     }
