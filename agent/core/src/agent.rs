@@ -11,6 +11,7 @@ use crate::conditions::{self, CONDITION_TAG, ConditionMonitor};
 use crate::effect::{Answer, Effect, ExitReason, KeyringReport, Ticket};
 use crate::event::Event;
 use crate::order::ClusterRecoveryError;
+use crate::owned::LocalRegistry;
 use crate::server::role::Role;
 use crate::server::tags::{ClusterTags, Own, OwnServer};
 use crate::server::trust::GossipTrust;
@@ -52,7 +53,7 @@ pub struct Agent {
     gossip: Gossip,
     wan: Option<WanPool>,
     role: Option<Role>,
-    owned: crate::owned::LocalRegistry,
+    registry: LocalRegistry,
     members: Arc<[Member]>,
     /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
@@ -91,7 +92,7 @@ pub struct AgentComponents {
     pub facts: Arc<Facts>,
     pub gossip: Gossip,
     pub role: Option<Role>,
-    pub owned: crate::owned::LocalRegistry,
+    pub owned: LocalRegistry,
 }
 
 impl Agent {
@@ -110,7 +111,7 @@ impl Agent {
             gossip,
             wan: None,
             role,
-            owned,
+            registry: owned,
             listed_members: Arc::clone(&members),
             members,
             joins: BTreeSet::new(),
@@ -142,7 +143,7 @@ impl Agent {
             self.gossip.deadline(),
             self.wan.as_ref().and_then(WanPool::deadline),
             self.role.as_ref().map(Role::deadline),
-            self.owned.deadline(),
+            self.registry.deadline(),
             self.leaving.as_ref().map(|leaving| leaving.deadline),
         ];
         parts.into_iter().flatten().min()
@@ -152,7 +153,7 @@ impl Agent {
     pub fn step(&mut self, now: Instant, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Dated { unix_ms_at_zero } => {
-                self.owned.dated(unix_ms_at_zero);
+                self.registry.dated(unix_ms_at_zero);
                 self.with_role(|role| role.dated(unix_ms_at_zero));
             }
             Event::Packet { from, bytes } => self.gossip.packet(now, from, &bytes),
@@ -196,16 +197,16 @@ impl Agent {
                 None => effects.push(no_leader(ticket)),
             },
             Event::Act { ticket, act } => self.act(now, ticket, act, effects),
-            Event::Probed { run, outcome } => self.owned.probed(now, run, &outcome),
-            Event::Persisted { ticket, failed } => self.owned.persisted(now, ticket, failed),
+            Event::Probed { run, outcome } => self.registry.probed(now, run, &outcome),
+            Event::Persisted { ticket, failed } => self.registry.persisted(now, ticket, failed),
             Event::Configure { ticket, owned, shown } => {
-                self.owned.configure(now, *owned);
+                self.registry.configure(now, *owned);
                 self.debug_config = shown;
                 self.answers.push(Effect::Answer { ticket, answer: Answer::Done });
             }
-            Event::Fetched { ticket, rows } => self.owned.fetched(now, ticket, rows),
-            Event::Pushed { ticket, result } => self.owned.pushed(now, ticket, result),
-            Event::Held => self.owned.servers_away(),
+            Event::Fetched { ticket, rows } => self.registry.fetched(now, ticket, rows),
+            Event::Pushed { ticket, result } => self.registry.pushed(now, ticket, result),
+            Event::Held => self.registry.servers_away(),
             Event::Wan(event) => {
                 if let Some(wan) = &mut self.wan {
                     wan.step(now, event, effects);
@@ -228,8 +229,8 @@ impl Agent {
     fn act(&mut self, now: Instant, ticket: Ticket, act: AgentAction, effects: &mut Vec<Effect>) {
         let done = Effect::Answer { ticket, answer: Answer::Done };
         match act {
-            AgentAction::Local(change) => self.owned.change(now, ticket, *change),
-            AgentAction::RunCheck(id) => self.owned.run_check(now, ticket, &id),
+            AgentAction::Local(change) => self.registry.change(now, ticket, *change),
+            AgentAction::RunCheck(id) => self.registry.run_check(now, ticket, &id),
             AgentAction::Fire(announcement) => {
                 let answer = Answer::Fired(self.gossip.fire(now, *announcement));
                 self.answers.push(Effect::Answer { ticket, answer });
@@ -263,11 +264,11 @@ impl Agent {
                 effects.push(done);
             }
             AgentAction::Protect(services) => {
-                self.owned.protect(&services);
+                self.registry.protect(&services);
                 effects.push(done);
             }
             AgentAction::Resync => {
-                self.owned.resync(now);
+                self.registry.resync(now);
                 effects.push(done);
             }
             AgentAction::TransferLeadership(to) => match &mut self.role {
@@ -307,7 +308,7 @@ impl Agent {
         let leaving = PendingLeave { tickets: Vec::new(), deadline, next_transfer: now };
         self.leaving.get_or_insert(leaving).tickets.push(ticket);
         // The leader is about to remove this node from the catalog: nothing may register it again.
-        self.owned.stop_syncing();
+        self.registry.stop_syncing();
         self.continue_leave(now, effects);
     }
 
@@ -339,8 +340,8 @@ impl Agent {
         }
         self.drain_gossip(now, effects);
         if let Some(role) = &mut self.role {
-            if let Err(diverging) = role.finish(now, effects) {
-                self.exit_reason = Some(ExitReason::Fatal(diverging.to_string()));
+            if let Err(divergence) = role.finish(now, effects) {
+                self.exit_reason = Some(ExitReason::Fatal(divergence.to_string()));
             }
             let serves = role.serves();
             let given_up = role.given_up(now);
@@ -355,15 +356,15 @@ impl Agent {
             if self.exit_reason.is_none() {
                 self.exit_reason = given_up.map(ExitReason::Fatal);
             }
-            let served = std::mem::replace(&mut self.serves, serves);
-            if serves && !served {
-                self.owned.server_known(now);
+            let did_serve = std::mem::replace(&mut self.serves, serves);
+            if serves && !did_serve {
+                self.registry.server_known(now);
             }
         }
         if let Some(coordinate) = self.gossip.coordinate() {
-            self.owned.coordinate(now, coordinate);
+            self.registry.coordinate(now, coordinate);
         }
-        self.local_changed |= self.owned.finish(now, effects);
+        self.local_changed |= self.registry.finish(now, effects);
         if self.monitor.is_due(now) {
             self.update_conditions(now, effects);
         }
@@ -382,7 +383,7 @@ impl Agent {
             effects.push(Effect::PublishLocal(Arc::new(self.local_view())));
         }
         effects.append(&mut self.answers);
-        effects.extend(self.owned.answers());
+        effects.extend(self.registry.answers());
         if let Some(exit_reason) = self.exit_reason.take() {
             effects.push(Effect::Exit(exit_reason));
         }
@@ -393,7 +394,7 @@ impl Agent {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
-        found.extend(self.owned.conditions());
+        found.extend(self.registry.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
     }
 
@@ -442,7 +443,7 @@ impl Agent {
                 Output::Cluster { lineage, former } => {
                     if let Some(former) = former {
                         tracing::warn!("this agent has changed from cluster {former} to cluster {lineage}");
-                        self.owned.resync(now);
+                        self.registry.resync(now);
                     }
                     effects.push(Effect::Lineage(lineage));
                 }
@@ -462,11 +463,11 @@ impl Agent {
         let members = Arc::clone(&self.members);
         let alive = self.alive_count();
         self.with_role(|role| role.members(&members, now));
-        self.owned.cluster_size(alive);
+        self.registry.cluster_size(alive);
         let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
         // A client agent syncs again when it sees a new server; a server does so once it can serve.
         if self.role.is_none() && servers.iter().any(|server| !self.servers.contains(server)) {
-            self.owned.server_known(now);
+            self.registry.server_known(now);
         }
         self.servers = servers.into_iter().collect();
     }
@@ -511,7 +512,7 @@ impl Agent {
 
     /// Handles a user event, which may be meant for this node.
     fn receive_user_event(&mut self, event: Arc<UserEvent>) {
-        let (services, _) = self.owned.view();
+        let (services, _) = self.registry.view();
         tracing::debug!("event {:?} ({}) was received", event.announcement.name, event.id);
         self.local_changed |= self.user_events.hear(event, &self.facts.node_name, &services);
     }
@@ -553,14 +554,14 @@ impl Agent {
 
     /// What readers see of this agent.
     pub fn local_view(&mut self) -> LocalView {
-        let (services, checks) = self.owned.view();
+        let (services, checks) = self.registry.view();
         let health_score = self.gossip.counts().unhealthy;
         self.view_version += 1;
         LocalView {
             members: Arc::clone(&self.listed_members),
             services,
             checks,
-            node: self.owned.node(),
+            node: self.registry.node(),
             config: Arc::clone(&self.debug_config),
             events: self.user_events.recent(),
             coordinate: self.gossip.coordinate(),
@@ -579,7 +580,7 @@ impl Agent {
             requests_refused,
             dials_dropped,
             health_score: unhealthy,
-            flapping: self.owned.flapping(),
+            flapping: self.registry.flapping(),
             ..self.counts
         }
     }

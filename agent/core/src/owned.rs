@@ -35,7 +35,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Log lines about services and checks are those of [`lictor_local`].
 const LOG_TARGET: &str = "lictor_agent::local";
 
-type View = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
+type Rows = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
 
 /// A request whose change is being written to disk.
 struct UnpersistedRequest {
@@ -110,7 +110,7 @@ impl LocalRegistry {
         now: Instant,
     ) -> Self {
         let Settings { node, local, sync, services, checks } = settings;
-        let mut owned = Self {
+        let mut registry = Self {
             local: Local::new(Arc::new(node), local),
             sync: Sync::new(sync),
             rng,
@@ -126,11 +126,11 @@ impl LocalRegistry {
             is_sync_stopped: false,
         };
         if let Some(ports) = ports {
-            owned.local.set_ports(ports, &records);
+            registry.local.set_ports(ports, &records);
         }
-        owned.define(now, services, checks);
-        owned.local.restore(now, records, &mut owned.local_effects);
-        owned
+        registry.define(now, services, checks);
+        registry.local.restore(now, records, &mut registry.local_effects);
+        registry
     }
 
     fn define(&mut self, now: Instant, services: Vec<ServiceSpec>, checks: Vec<CheckSpec>) {
@@ -158,7 +158,7 @@ impl LocalRegistry {
     }
 
     /// The services and checks as readers see them.
-    pub fn view(&mut self) -> View {
+    pub fn view(&mut self) -> Rows {
         self.local.view()
     }
 
@@ -432,10 +432,10 @@ mod tests {
     use serde_json::json;
 
     /// Ends a turn, and returns everything that the agent wants done.
-    fn finish(owned: &mut LocalRegistry, now: Instant) -> Vec<Effect> {
+    fn finish(registry: &mut LocalRegistry, now: Instant) -> Vec<Effect> {
         let mut effects = Vec::new();
-        owned.finish(now, &mut effects);
-        effects.extend(owned.answers());
+        registry.finish(now, &mut effects);
+        effects.extend(registry.answers());
         effects
     }
 
@@ -444,71 +444,71 @@ mod tests {
     }
 
     /// An agent that has not read the catalog yet and was asked to register a service.
-    fn asked() -> (LocalRegistry, Instant) {
+    fn awaiting_sync() -> (LocalRegistry, Instant) {
         let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
         let (local, sync) = Default::default();
         let settings = Settings { node, local, sync, services: Vec::new(), checks: Vec::new() };
         let now = Instant(1_000_000_000);
-        let mut owned = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+        let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
         let spec = ServiceSpec::parse(&json!({"Name": "web"})).expect("a service");
-        owned.change(now, 1, Change::RegisterService { spec, replace_checks: false });
-        assert!(!answered(&finish(&mut owned, now)), "no server was asked yet");
-        (owned, now)
+        registry.change(now, 1, Change::RegisterService { spec, replace_checks: false });
+        assert!(!answered(&finish(&mut registry, now)), "no server was asked yet");
+        (registry, now)
     }
 
     #[test]
     fn whoever_registers_is_answered_when_the_catalog_has_it() {
-        let (mut owned, now) = asked();
-        owned.server_known(now);
-        let effects = finish(&mut owned, now);
+        let (mut registry, now) = awaiting_sync();
+        registry.server_known(now);
+        let effects = finish(&mut registry, now);
         let fetch = effects.iter().find_map(|effect| match effect {
             Effect::Fetch { ticket, .. } => Some(*ticket),
             _ => None,
         });
-        owned.fetched(now, fetch.expect("what there is"), Some(FetchResult::Rows(Box::default())));
+        registry.fetched(now, fetch.expect("what there is"), Some(FetchResult::Rows(Box::default())));
         for write in ["the node", "the service"] {
-            let effects = finish(&mut owned, now);
+            let effects = finish(&mut registry, now);
             assert!(!answered(&effects), "{write} is on its way");
             for effect in &effects {
                 if let Effect::Push { ticket, .. } = effect {
-                    owned.pushed(now, *ticket, PushResult::Applied(Applied::Done));
+                    registry.pushed(now, *ticket, PushResult::Applied(Applied::Done));
                 }
             }
         }
-        assert!(answered(&finish(&mut owned, now)));
-        assert_eq!(owned.unsynced.len(), 0);
+        assert!(answered(&finish(&mut registry, now)));
+        assert_eq!(registry.unsynced.len(), 0);
     }
 
     #[test]
     fn what_no_server_takes_in_time_is_answered() {
-        let (mut owned, now) = asked();
-        let expires = owned.deadline().expect("the end of the wait");
+        let (mut registry, now) = awaiting_sync();
+        let expires = registry.deadline().expect("the end of the wait");
         assert_eq!(expires, now + SYNC_TIMEOUT);
-        assert!(answered(&finish(&mut owned, expires)));
+        assert!(answered(&finish(&mut registry, expires)));
     }
 
-    fn pass(owned: &mut LocalRegistry, now: Instant) -> bool {
+    fn pass(registry: &mut LocalRegistry, now: Instant) -> bool {
         let change =
             Change::UpdateCheck { id: "ttl".into(), status: lictor_catalog::Status::Passing, output: String::new() };
-        owned.change(now, 1, change);
-        answered(&finish(owned, now))
+        registry.change(now, 1, change);
+        answered(&finish(registry, now))
     }
 
     #[test]
     fn without_servers_changes_are_answered_at_once() {
-        let (mut owned, now) = asked();
-        owned.servers_away();
-        assert!(answered(&finish(&mut owned, now)), "the one that waited");
+        let (mut registry, now) = awaiting_sync();
+        registry.servers_away();
+        assert!(answered(&finish(&mut registry, now)), "the one that waited");
         let spec = || {
             ServiceSpec::parse(&json!({"Name": "api", "Check": {"CheckID": "ttl", "TTL": "10s"}})).expect("a service")
         };
-        owned.change(now, 1, Change::RegisterService { spec: spec(), replace_checks: false });
-        assert!(answered(&finish(&mut owned, now)), "the next one");
-        assert!(pass(&mut owned, now), "and those of its checks");
-        owned.server_known(now);
-        assert!(!pass(&mut owned, now), "a server is there again");
+        registry.change(now, 1, Change::RegisterService { spec: spec(), replace_checks: false });
+        assert!(answered(&finish(&mut registry, now)), "the next one");
+        assert!(pass(&mut registry, now), "and those of its checks");
+        registry.server_known(now);
+        assert!(!pass(&mut registry, now), "a server is there again");
         let long_after = now + SYNC_TIMEOUT * 2;
-        let (mut alone, _) = asked();
+        let (mut alone, _) = awaiting_sync();
         alone.change(long_after, 1, Change::RegisterService { spec: spec(), replace_checks: false });
         assert!(answered(&finish(&mut alone, long_after)), "no server was ever reached");
     }
@@ -527,10 +527,10 @@ mod tests {
             checks: Vec::new(),
         };
         let now = Instant(1);
-        let mut owned = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
-        owned.server_known(now);
+        let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+        registry.server_known(now);
         let mut effects = Vec::new();
-        assert!(owned.finish(now, &mut effects));
+        assert!(registry.finish(now, &mut effects));
         let fetches = effects.into_iter().filter_map(|effect| match effect {
             Effect::Fetch { ticket, .. } => Some(ticket),
             _ => None,
@@ -539,12 +539,13 @@ mod tests {
         let mut store = Store::default();
         let register = Register { node, skip_node_update: false, service: Some(service), checks: Vec::new() };
         store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
-        let tags =
-            |owned: &mut LocalRegistry| owned.view().0.values().flat_map(|row| row.tags.clone()).collect::<Vec<_>>();
-        assert_eq!(tags(&mut owned), ["a"]);
-        owned.fetched(now, ticket, Some(FetchResult::Rows(Box::new(store))));
-        assert!(owned.finish(now, &mut Vec::new()), "readers must see them");
-        assert_eq!(tags(&mut owned), ["b"]);
-        assert!(!owned.finish(now, &mut Vec::new()), "and once only");
+        let tags = |registry: &mut LocalRegistry| {
+            registry.view().0.values().flat_map(|row| row.tags.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(tags(&mut registry), ["a"]);
+        registry.fetched(now, ticket, Some(FetchResult::Rows(Box::new(store))));
+        assert!(registry.finish(now, &mut Vec::new()), "readers must see them");
+        assert_eq!(tags(&mut registry), ["b"]);
+        assert!(!registry.finish(now, &mut Vec::new()), "and once only");
     }
 }

@@ -1,7 +1,7 @@
 //! Alias checks of this agent's own services: each follows another one, or the node.
 
 use super::effect::Effect;
-use super::state::{Key, Local, OwnedCheck};
+use super::state::{Key, Local, LocalCheck};
 use super::validate::second_of;
 use crate::checks::{CheckSpec, Kind, alias};
 use lictor_base::time::Instant;
@@ -18,7 +18,7 @@ pub(super) fn target_of(spec: &CheckSpec) -> Option<Key> {
 }
 
 impl Local {
-    pub(super) fn remove_alias(&mut self, key: &Key, check: &OwnedCheck) {
+    pub(super) fn remove_alias(&mut self, key: &Key, check: &LocalCheck) {
         if let Some(target) = check.spec.as_deref().and_then(target_of) {
             self.aliases.remove(&(target, Key::clone(key)));
         }
@@ -57,6 +57,6 @@ impl Local {
         }
         let followed: BTreeSet<&Key> = self.checks_of(&Key::default()).chain(self.checks_of(&target)).collect();
         let rows = followed.into_iter().filter(|key| *key != check).filter_map(|key| self.checks.get(key));
-        Some(alias::follow(rows.map(|owned| &*owned.row)))
+        Some(alias::follow(rows.map(|entry| &*entry.row)))
     }
 }

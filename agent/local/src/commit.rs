@@ -5,7 +5,7 @@ use super::change::{Change, Refused};
 use super::effect::Effect;
 use super::maintenance;
 use super::spec::ServiceSpec;
-use super::state::{Key, Local, OwnedCheck, OwnedService};
+use super::state::{Key, Local, LocalCheck, LocalService};
 use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use lictor_base::time::Instant;
@@ -101,27 +101,27 @@ impl Local {
         }
         service.node = self.node.name.clone();
         let key = service.id.folded();
-        let old = self.services.get(&key).map(|owned| Arc::clone(&owned.row));
-        let same = old.as_ref().is_some_and(|old| **old == service);
+        let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
+        let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
-        let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
+        let row = old.filter(|_| is_unchanged).unwrap_or_else(|| Arc::new(service));
         self.exposure.define(&key, Some(&row));
         let from_file = origin == Origin::File;
         let old_credential = self.credential_of(&key);
-        self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file, is_sidecar: false });
+        self.services.insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false });
         // Another token may be allowed to write what was denied.
-        if !same || self.credential_of(&key) != old_credential {
+        if !is_unchanged || self.credential_of(&key) != old_credential {
             for id in ids.iter().flatten() {
                 self.touch_service(id);
             }
             self.relabel_checks(&key);
         }
-        let fresh: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
+        let defined: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
         if replace_checks {
             // Maintenance is an operator's decision about the service, not part of its definition.
             let dropped: Vec<Key> = self
                 .checks_of(&key)
-                .filter(|check| !fresh.contains(check) && !self.is_maintenance(check))
+                .filter(|check| !defined.contains(check) && !self.is_maintenance(check))
                 .cloned()
                 .collect();
             for check in &dropped {
@@ -155,7 +155,7 @@ impl Local {
             None => (spec.status.unwrap_or_default(), String::new(), None),
         };
         let flaps = previous.map(|old| old.flaps).unwrap_or_default();
-        let row = self.labelled(Check {
+        let row = self.with_labels(Check {
             id: spec.id.clone(),
             name: spec.name.clone(),
             status,
@@ -174,9 +174,9 @@ impl Local {
         if spec.deregister_after.is_some() {
             self.schedule_reaping(now);
         }
-        let owned =
-            OwnedCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
-        self.insert_check(key.clone(), owned);
+        let entry =
+            LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
+        self.insert_check(key.clone(), entry);
         self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
             self.stale_alias_targets.insert(Arc::clone(&target));
@@ -184,32 +184,32 @@ impl Local {
         }
         // Registering an unchanged check again must not make it run more often than its interval.
         if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
-            effects.extend(self.runs.begin(now, &key, spec, None).map(Effect::Stop));
-            self.runs.start_from(&key, status);
+            effects.extend(self.scheduler.begin(now, &key, spec, None).map(Effect::Stop));
+            self.scheduler.start_from(&key, status);
         }
         true
     }
 
     /// Puts a service or the node into maintenance; returns `false` if the service does not exist.
     pub(super) fn put_maintenance(&mut self, now: Instant, service: &ServiceId, reason: &str) -> bool {
-        let row = match self.services.get(&service.folded()).map(|owned| &owned.row) {
+        let row = match self.services.get(&service.folded()).map(|entry| &entry.row) {
             None if service.is_empty() => maintenance::check(service, reason),
             None => return false,
             Some(row) => maintenance::check(&row.id, reason),
         };
-        let row = self.labelled(row);
-        let owned =
-            OwnedCheck { spec: None, from_file: false, critical_since: Some(now), row, flaps: Flaps::default() };
-        self.insert_check(owned.row.id.folded(), owned);
+        let row = self.with_labels(row);
+        let entry =
+            LocalCheck { spec: None, from_file: false, critical_since: Some(now), row, flaps: Flaps::default() };
+        self.insert_check(entry.row.id.folded(), entry);
         true
     }
 
-    fn insert_check(&mut self, key: Key, owned: OwnedCheck) {
-        let service = owned.row.service_id.folded();
-        let row = Arc::clone(&owned.row);
-        let credential = owned.credential();
+    fn insert_check(&mut self, key: Key, entry: LocalCheck) {
+        let service = entry.row.service_id.folded();
+        let row = Arc::clone(&entry.row);
+        let credential = entry.credential();
         self.drains.remove(&key);
-        let old = self.checks.insert(Arc::clone(&key), owned);
+        let old = self.checks.insert(Arc::clone(&key), entry);
         if let Some(old) = &old {
             self.remove_alias(&key, old);
         }
@@ -242,7 +242,7 @@ impl Local {
         self.exposure.is_stale = true;
         self.flapping.remove(key);
         self.drains.remove(key);
-        effects.extend(self.runs.end(key).map(Effect::Stop));
+        effects.extend(self.scheduler.end(key).map(Effect::Stop));
         let service = old.row.service_id.folded();
         self.by_service.remove(&(service, Arc::clone(key)));
         self.touch_check(&old.row);
@@ -253,7 +253,7 @@ impl Local {
         let keys: Vec<Key> = self.checks_of(service).cloned().collect();
         for key in keys {
             let Some(old) = self.checks.get(&key).map(|check| Arc::clone(&check.row)) else { continue };
-            let row = self.labelled((*old).clone());
+            let row = self.with_labels((*old).clone());
             if row != old
                 && let Some(check) = self.checks.get_mut(&key)
             {
@@ -265,16 +265,16 @@ impl Local {
 
     /// Takes over the catalog's tags, for services with `EnableTagOverride`.
     pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
-        let Some(owned) = self.services.get_mut(key).filter(|owned| owned.row.tags != tags) else { return };
-        owned.row = Arc::new(Service { tags: tags.to_vec(), ..(*owned.row).clone() });
-        let id = owned.row.id.clone();
+        let Some(entry) = self.services.get_mut(key).filter(|entry| entry.row.tags != tags) else { return };
+        entry.row = Arc::new(Service { tags: tags.to_vec(), ..(*entry.row).clone() });
+        let id = entry.row.id.clone();
         self.touch_service(&id);
         self.relabel_checks(key);
     }
 
     /// The check with the node's name, and the name and tags of its service.
-    fn labelled(&self, check: Check) -> Arc<Check> {
-        let service = self.services.get(&check.service_id.folded()).map(|owned| &owned.row);
+    fn with_labels(&self, check: Check) -> Arc<Check> {
+        let service = self.services.get(&check.service_id.folded()).map(|entry| &entry.row);
         Arc::new(Check {
             node: self.node.name.clone(),
             service_id: service.map_or_else(ServiceId::default, |row| row.id.clone()),

@@ -1,6 +1,6 @@
 //! Which token the agent uses for a write to the catalog.
 
-use super::state::{Key, Local, OwnedCheck};
+use super::state::{Key, Local, LocalCheck};
 use lictor_catalog::model::Secret;
 
 /// A token, by where it comes from: the agent's own may change at any time.
@@ -33,12 +33,12 @@ impl Credential {
 impl Local {
     /// The token with which a service is written.
     pub(super) fn credential_of(&self, service: &Key) -> Credential {
-        let owned = self.services.get(service);
-        owned.map_or(Credential::Agent, |owned| Credential::of(&owned.token, owned.from_file))
+        let entry = self.services.get(service);
+        entry.map_or(Credential::Agent, |entry| Credential::of(&entry.token, entry.from_file))
     }
 
     /// The tokens that may write a check, in the order in which they are tried: its service's, then its own.
-    pub(super) fn credentials_of_check(&self, check: &OwnedCheck) -> impl Iterator<Item = Credential> {
+    pub(super) fn credentials_of_check(&self, check: &LocalCheck) -> impl Iterator<Item = Credential> {
         let service = check.row.service_id.folded();
         let own = check.credential();
         let inherited = (!service.is_empty() || own.is_none()).then(|| self.credential_of(&service));
@@ -46,7 +46,7 @@ impl Local {
     }
 }
 
-impl OwnedCheck {
+impl LocalCheck {
     /// The token that the check was registered with; maintenance has none.
     pub(super) fn credential(&self) -> Option<Credential> {
         self.spec.as_ref().map(|spec| Credential::of(&spec.token, self.from_file))

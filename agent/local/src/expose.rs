@@ -81,7 +81,7 @@ impl Local {
         }
         for (key, (proxy, target)) in exposable {
             let Some(&port) = ports.get(&key) else { continue };
-            let host = self.services.get(&proxy).map_or("", |owned| &owned.row.address);
+            let host = self.services.get(&proxy).map_or("", |entry| &entry.row.address);
             self.route(&key, Some((port, target.through(host, port))));
             listeners.entry(proxy).or_default().paths.push(ExposePath { listener_port: port, ..target.path });
         }
@@ -104,10 +104,10 @@ impl Local {
             let service = Key::from(folded(&proxy.destination_service_id));
             // The token of a registration is checked only against the name, so the ID alone must not select a service.
             let name = folded(&proxy.destination_service_name);
-            let Some(owned) = self.services.get(&service).filter(|owned| *owned.row.name.folded() == *name) else {
+            let Some(entry) = self.services.get(&service).filter(|entry| *entry.row.name.folded() == *name) else {
                 continue;
             };
-            let addresses = [&*owned.row.address, &self.node.address, &proxy.local_service_address];
+            let addresses = [&*entry.row.address, &self.node.address, &proxy.local_service_address];
             for check in self.checks_of(&service) {
                 let target = self.spec_of(check).and_then(|spec| Target::of(&spec.kind));
                 if let Some(target) = target.filter(|target| target.is_at(addresses)) {
@@ -172,7 +172,7 @@ impl Local {
             Some((port, kind)) => (port, Arc::new(CheckSpec { kind, ..CheckSpec::clone(&spec) })),
             None => (0, spec),
         };
-        self.runs.redirect(key, spec);
+        self.scheduler.redirect(key, spec);
         if let Some(check) = self.checks.get_mut(key).filter(|check| check.row.exposed_port != exposed_port) {
             check.row = Arc::new(Check { exposed_port, ..Check::clone(&check.row) });
             let row = Arc::clone(&check.row);

@@ -72,8 +72,8 @@ impl Local {
             return;
         }
         let in_file = |key: &Key| {
-            let owned = self.services.get(key).filter(|owned| owned.from_file && owned.is_sidecar)?;
-            Some((Key::clone(key), owned.row.port))
+            let entry = self.services.get(key).filter(|entry| entry.from_file && entry.is_sidecar)?;
+            Some((Key::clone(key), entry.row.port))
         };
         let assigned = AssignedPorts {
             sidecars: self.exposure.proxies().filter_map(in_file).collect(),

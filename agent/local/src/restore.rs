@@ -76,7 +76,7 @@ impl Local {
         let undefined: Vec<Key> = self
             .services
             .iter()
-            .filter(|(key, owned)| gone(owned.from_file, key, services))
+            .filter(|(key, entry)| gone(entry.from_file, key, services))
             .map(|(key, _)| Arc::clone(key))
             .collect();
         for key in &undefined {
@@ -89,7 +89,7 @@ impl Local {
         let undefined: Vec<Key> = self
             .checks
             .iter()
-            .filter(|(key, owned)| gone(owned.from_file, key, checks))
+            .filter(|(key, entry)| gone(entry.from_file, key, checks))
             .map(|(key, _)| Arc::clone(key))
             .collect();
         for key in &undefined {
@@ -100,8 +100,8 @@ impl Local {
     /// Removes the record of a registration that a file has replaced.
     fn remove_overridden_record(&self, kind: RecordKind, key: &Key, effects: &mut Vec<Effect>) {
         let persisted = match kind {
-            RecordKind::Service => self.services.get(key).is_some_and(|owned| !owned.from_file),
-            RecordKind::Check | RecordKind::CheckState => self.checks.get(key).is_some_and(|owned| !owned.from_file),
+            RecordKind::Service => self.services.get(key).is_some_and(|entry| !entry.from_file),
+            RecordKind::Check | RecordKind::CheckState => self.checks.get(key).is_some_and(|entry| !entry.from_file),
             RecordKind::Ports => false,
         };
         if persisted && self.options.persist {
@@ -225,9 +225,9 @@ impl Local {
         check.row = Arc::new(lictor_catalog::Check { status, output, ..(*check.row).clone() });
         let row = Arc::clone(&check.row);
         self.touch_check(&row);
-        self.runs.start_from(&key, status);
+        self.scheduler.start_from(&key, status);
         if matches!(spec.kind, Kind::Ttl(_)) {
-            self.runs.begin(now, &key, spec, Some(remaining));
+            self.scheduler.begin(now, &key, spec, Some(remaining));
         }
     }
 }

@@ -151,7 +151,7 @@ impl Local {
         }
         let key = sidecar.service.id.folded();
         let staged = self.staged.values().filter_map(|change| Some(&change.service_spec()?.service));
-        let services = self.services.values().map(|owned| &*owned.row).chain(staged);
+        let services = self.services.values().map(|entry| &*entry.row).chain(staged);
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
         let taken: BTreeSet<u16> = others.iter().map(|service| service.port).collect();
         let stored = self.ports.stored.sidecars.get(&key).copied().filter(|port| !taken.contains(port));
@@ -163,8 +163,8 @@ impl Local {
     }
 
     pub(super) fn mark_sidecar(&mut self, key: &Key) {
-        if let Some(owned) = self.services.get_mut(key) {
-            owned.is_sidecar = true;
+        if let Some(entry) = self.services.get_mut(key) {
+            entry.is_sidecar = true;
         }
     }
 
@@ -172,7 +172,7 @@ impl Local {
     pub(super) fn sidecar_of(&self, service: &Key) -> Option<Key> {
         let key = sidecar_key(service);
         let is_staged = |change: &super::Change| matches!(change, super::Change::RegisterSidecar { spec, .. } if spec.service.id.folded() == key);
-        (self.services.get(&key).is_some_and(|owned| owned.is_sidecar) || self.staged.values().any(is_staged))
+        (self.services.get(&key).is_some_and(|entry| entry.is_sidecar) || self.staged.values().any(is_staged))
             .then_some(key)
     }
 }

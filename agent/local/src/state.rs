@@ -89,7 +89,7 @@ pub enum Acceptance {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct OwnedService {
+pub(super) struct LocalService {
     pub(super) row: Arc<Service>,
     pub(super) token: String,
     /// Defined in a configuration file rather than through the API: not persisted.
@@ -99,7 +99,7 @@ pub(super) struct OwnedService {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct OwnedCheck {
+pub(super) struct LocalCheck {
     pub(super) row: Arc<Check>,
     /// `None` for a maintenance check, which is never run.
     pub(super) spec: Option<Arc<CheckSpec>>,
@@ -113,11 +113,11 @@ pub(super) struct OwnedCheck {
 pub struct Local {
     pub(super) options: LocalOptions,
     pub(super) node: Arc<Node>,
-    pub(super) services: BTreeMap<Key, OwnedService>,
-    pub(super) checks: BTreeMap<Key, OwnedCheck>,
+    pub(super) services: BTreeMap<Key, LocalService>,
+    pub(super) checks: BTreeMap<Key, LocalCheck>,
     /// The checks of each service, by their keys; checks of the node are under the empty key.
     pub(super) by_service: BTreeSet<(Key, Key)>,
-    pub(super) runs: Checks,
+    pub(super) scheduler: Checks,
     /// Changes that wait for the disk.
     pub(super) staged: BTreeMap<Ticket, Change>,
     last_ticket: u64,
@@ -156,7 +156,7 @@ impl Local {
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
             by_service: BTreeSet::new(),
-            runs: Checks::default(),
+            scheduler: Checks::default(),
             staged: BTreeMap::new(),
             last_ticket: 0,
             touched: BTreeSet::new(),
@@ -198,7 +198,7 @@ impl Local {
             Change::InheritExposedChecks { proxy, .. } => proxy.folded(),
             Change::RegisterCheck(spec) => spec.service_id.folded(),
             Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => {
-                self.checks.get(&id.folded()).map(|owned| owned.row.service_id.folded()).unwrap_or_default()
+                self.checks.get(&id.folded()).map(|entry| entry.row.service_id.folded()).unwrap_or_default()
             }
             Change::NodeMaintenance(_) => Key::default(),
         }
@@ -266,7 +266,7 @@ impl Local {
 
     /// A probe has ended.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome, effects: &mut Vec<Effect>) {
-        if let Some(CheckResult { key, status, output }) = self.runs.outcome(now, run, outcome) {
+        if let Some(CheckResult { key, status, output }) = self.scheduler.outcome(now, run, outcome) {
             let output = if self.options.discard_output { String::new() } else { output };
             let last = self.checks.get(&key).map(|check| check.row.status);
             match (status, last) {
@@ -283,7 +283,7 @@ impl Local {
 
     /// Handles what is due: TTLs and drains that expire, checks to run, critical services to remove.
     pub fn timer(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        for key in self.runs.expire(now) {
+        for key in self.scheduler.expire(now) {
             self.flapping.remove(&key);
             let last = self.checks.get(&key).map_or("", |check| &check.row.output);
             let output = if self.options.discard_output { String::new() } else { crate::checks::ttl_expired(last) };
@@ -298,18 +298,18 @@ impl Local {
 
     /// When [`Local::timer`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        self.runs.deadline().into_iter().chain(self.reap_at).chain(self.drains.values().flatten().copied()).min()
+        self.scheduler.deadline().into_iter().chain(self.reap_at).chain(self.drains.values().flatten().copied()).min()
     }
 
     /// The services and checks as readers see them; the same maps until something in them changes.
     pub fn view(&mut self) -> (Services, ChecksById) {
         // An ID that was registered again in another case is gone.
         let services = self.published.services.publish(|id| {
-            let (key, owned) = self.services.get_key_value(&id.folded())?;
-            (owned.row.id == *id).then(|| self.exposure.published(key, &owned.row))
+            let (key, entry) = self.services.get_key_value(&id.folded())?;
+            (entry.row.id == *id).then(|| self.exposure.published(key, &entry.row))
         });
         let check =
-            |id: &CheckId| self.checks.get(&id.folded()).map(|owned| &owned.row).filter(|row| row.id == *id).cloned();
+            |id: &CheckId| self.checks.get(&id.folded()).map(|entry| &entry.row).filter(|row| row.id == *id).cloned();
         (services, self.published.checks.publish(check))
     }
 
@@ -346,7 +346,7 @@ impl Local {
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
         self.update_aliases(now, effects);
-        for start in self.runs.start_due(now, self.options.output_max) {
+        for start in self.scheduler.start_due(now, self.options.output_max) {
             let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());
             effects.push(Effect::Start { run: start.run, check, probe: start.probe });
         }
@@ -375,7 +375,7 @@ impl Local {
         };
         let before = check.row.status;
         let (status, output) = self.damp_flapping(now, &key, status, output);
-        self.runs.beat(now, &key);
+        self.scheduler.beat(now, &key);
         self.set_status(now, &key, status, output, effects);
         if before == status {
             // The status is the same, but the deadline has moved.
@@ -414,7 +414,7 @@ impl Local {
 
     #[doc(hidden)]
     pub fn condition(&self) -> Option<lictor_catalog::model::Condition> {
-        self.runs.condition()
+        self.scheduler.condition()
     }
 
     /// Number of checks that are flapping.
@@ -425,7 +425,7 @@ impl Local {
     /// Whether a check runs at an interval, unlike a TTL check or a local alias.
     #[doc(hidden)]
     pub fn is_periodic(&self, key: &Key) -> bool {
-        self.runs.is_run(key)
+        self.scheduler.is_run(key)
     }
 
     /// Sets the Unix time of `Instant(0)`.
@@ -437,13 +437,13 @@ impl Local {
     /// The check to which a run belongs.
     #[doc(hidden)]
     pub fn check_of_run(&self, run: Run) -> Option<Key> {
-        self.runs.key_of(run)
+        self.scheduler.key_of(run)
     }
 
     /// The service of a check; `None` when there is no such check.
     #[doc(hidden)]
     pub fn service_of_check(&self, check: &Key) -> Option<Key> {
-        self.checks.get(check).map(|owned| owned.row.service_id.folded())
+        self.checks.get(check).map(|entry| entry.row.service_id.folded())
     }
 
     /// Makes a check due now.
@@ -456,7 +456,7 @@ impl Local {
         if !self.checks.contains_key(&key) {
             return Err(Refused::UnknownCheck(id.to_string()));
         }
-        if !self.runs.hasten(now, &key) {
+        if !self.scheduler.hasten(now, &key) {
             return Err(Refused::NotRun(id.to_string()));
         }
         self.settle(now, effects);
@@ -497,7 +497,7 @@ impl Local {
             id: check.row.id.to_string(),
             status: check.row.status,
             output: check.row.output.clone(),
-            expires_ms: self.runs.ttl_deadline(key).map(|at| self.unix_ms(at)),
+            expires_ms: self.scheduler.ttl_deadline(key).map(|at| self.unix_ms(at)),
             boot: self.options.boot.clone(),
         };
         let ttl_ran_out =
@@ -517,7 +517,7 @@ impl Local {
 
     /// Deregisters services with a check that has been critical for longer than its definition allows.
     fn reap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let limit_of = |check: &OwnedCheck| {
+        let limit_of = |check: &LocalCheck| {
             check.spec.as_ref().filter(|spec| !spec.service_id.is_empty()).and_then(|spec| spec.deregister_after)
         };
         let limited = self.checks.values().any(|check| limit_of(check).is_some());

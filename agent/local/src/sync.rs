@@ -142,16 +142,16 @@ pub struct Sync {
     /// The units that may differ from the catalog.
     dirty: BTreeSet<Unit>,
     /// Services with local changes that the catalog does not have yet, since when.
-    changed: BTreeMap<Key, Instant>,
+    unsynced_since: BTreeMap<Key, Instant>,
     pushes: BTreeMap<SyncTicket, Push>,
     /// Pushes of [`Sync::submit`] that wait for an earlier push of their unit.
     queued: BTreeMap<SyncTicket, Push>,
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
-    overlapping: Vec<Command>,
+    applied_during_fetch: Vec<Command>,
     next_full_sync: Option<Instant>,
-    /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_blind`].
-    blind_until: Instant,
+    /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_node_hidden`].
+    trust_writes_until: Instant,
     leader_known: bool,
     /// Outputs whose push is delayed.
     delayed_outputs: DelayedOutputs,
@@ -177,15 +177,15 @@ struct DelayedOutputs {
 }
 
 impl DelayedOutputs {
-    fn remove(&mut self, at: &(Key, Key)) {
-        if let Some(until) = self.until.remove(at) {
-            self.order.remove(&(until, at.clone()));
+    fn remove(&mut self, key: &(Key, Key)) {
+        if let Some(until) = self.until.remove(key) {
+            self.order.remove(&(until, key.clone()));
         }
     }
 
-    fn insert(&mut self, at: (Key, Key), until: Instant) {
-        self.order.insert((until, at.clone()));
-        self.until.insert(at, until);
+    fn insert(&mut self, key: (Key, Key), until: Instant) {
+        self.order.insert((until, key.clone()));
+        self.until.insert(key, until);
     }
 }
 
@@ -197,13 +197,13 @@ impl Sync {
             remote: None,
             fingerprint: None,
             dirty: BTreeSet::new(),
-            changed: BTreeMap::new(),
+            unsynced_since: BTreeMap::new(),
             pushes: BTreeMap::new(),
             queued: BTreeMap::new(),
             fetch: None,
-            overlapping: Vec::new(),
+            applied_during_fetch: Vec::new(),
             next_full_sync: None,
-            blind_until: Instant(0),
+            trust_writes_until: Instant(0),
             leader_known: false,
             delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),
@@ -235,7 +235,7 @@ impl Sync {
     pub fn resync(&mut self, now: Instant) {
         self.fingerprint = None;
         self.fetch = None;
-        self.blind_until = now;
+        self.trust_writes_until = now;
         self.retries = Retries::default();
         for push in self.pushes.values_mut() {
             push.outdated = true;
@@ -263,7 +263,7 @@ impl Sync {
 
     /// Records when a change of this service was requested, for the metric of how long it takes to sync.
     pub fn changed_since(&mut self, service: &Key, since: Instant) {
-        self.changed.entry(Arc::clone(service)).or_insert(since);
+        self.unsynced_since.entry(Arc::clone(service)).or_insert(since);
     }
 
     /// [`Local::view`] has changed.
@@ -273,23 +273,24 @@ impl Sync {
 
     /// Handles what is due.
     pub fn timer(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        let late = |since: Instant| now.since(since) >= RESPONSE_TIMEOUT;
-        if self.fetch.is_some_and(|(_, since)| late(since)) {
+        let is_overdue = |since: Instant| now.since(since) >= RESPONSE_TIMEOUT;
+        if self.fetch.is_some_and(|(_, since)| is_overdue(since)) {
             self.fetch = None;
             self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
         let lost: Vec<SyncTicket> =
-            self.pushes.iter().filter(|(_, push)| late(push.since)).map(|(ticket, _)| *ticket).collect();
+            self.pushes.iter().filter(|(_, push)| is_overdue(push.since)).map(|(ticket, _)| *ticket).collect();
         for ticket in lost {
             self.pushes.remove(&ticket);
             self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
         while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
-            let (_, at) = self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
-            if !local.checks.contains_key(&at.1) {
-                self.delayed_outputs.remove(&at);
+            let (_, (service, check)) =
+                self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
+            if !local.checks.contains_key(&check) {
+                self.delayed_outputs.remove(&(Arc::clone(&service), check));
             }
-            self.dirty.insert(Unit::Service(at.0));
+            self.dirty.insert(Unit::Service(service));
         }
         if self.next_coordinate_sync.is_some_and(|at| at <= now) {
             self.next_coordinate_sync = Some(now + self.coordinate_interval(local.unix_ms(now), rng));
@@ -315,7 +316,7 @@ impl Sync {
     }
 
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
-        if let Some(delay) = self.retries.fail(backoff_max * scale(self.members), rng) {
+        if let Some(delay) = self.retries.fail(backoff_max * interval_factor(self.members), rng) {
             self.schedule_full_sync(now + delay);
         }
     }
@@ -328,7 +329,7 @@ impl Sync {
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
     fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
-            self.changed.entry(Arc::clone(&key)).or_insert(now);
+            self.unsynced_since.entry(Arc::clone(&key)).or_insert(now);
             let unit = Unit::Service(key);
             self.denied.remove(&unit);
             self.dirty.insert(unit);
@@ -337,7 +338,7 @@ impl Sync {
             let ticket = self.next_ticket();
             self.fetch = Some((ticket, now));
             self.next_full_sync = None;
-            self.overlapping.clear();
+            self.applied_during_fetch.clear();
             self.retries.begin_attempt();
             effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
@@ -353,7 +354,7 @@ impl Sync {
             self.dirty.remove(&unit);
             let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit {
-                    self.changed.remove(key);
+                    self.unsynced_since.remove(key);
                 }
                 continue;
             };
@@ -392,7 +393,7 @@ impl fmt::Display for Unit {
 
 /// 1 up to 128 members, then one more for each doubling, so that the servers' work per minute stays bounded (Consul's
 /// rule).
-fn scale(members: usize) -> u32 {
+fn interval_factor(members: usize) -> u32 {
     match members {
         0..=SCALE_THRESHOLD => 1,
         // The ceiling of log2(members / 128), plus one.
@@ -402,12 +403,12 @@ fn scale(members: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::scale;
+    use super::interval_factor;
 
     #[test]
     fn big_clusters_sync_more_rarely() {
         for (members, factor) in [(1, 1), (128, 1), (129, 2), (256, 2), (257, 3), (512, 3), (513, 4), (8192, 7)] {
-            assert_eq!(scale(members), factor, "{members}");
+            assert_eq!(interval_factor(members), factor, "{members}");
         }
     }
 }

@@ -113,19 +113,19 @@ impl Local {
 
     /// Whether exactly this service with exactly these checks is registered.
     fn has_same_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
-        self.services.get(&spec.service.id.folded()).is_some_and(|owned| {
-            let given = Service { node: owned.row.node.clone(), ..spec.service.clone() };
-            *owned.row == given && owned.token == spec.token && owned.is_sidecar == is_sidecar
+        self.services.get(&spec.service.id.folded()).is_some_and(|entry| {
+            let given = Service { node: entry.row.node.clone(), ..spec.service.clone() };
+            *entry.row == given && entry.token == spec.token && entry.is_sidecar == is_sidecar
         }) && spec.checks.iter().all(|check| self.has_same_check(check, Placement::Embedded))
     }
 
     fn has_same_check(&self, spec: &CheckSpec, placement: Placement) -> bool {
-        let owned = self.checks.get(&spec.id.folded());
-        owned.is_some_and(|owned| owned.spec.as_deref() == Some(spec) && Placement::of(&owned.row) == placement)
+        let entry = self.checks.get(&spec.id.folded());
+        entry.is_some_and(|entry| entry.spec.as_deref() == Some(spec) && Placement::of(&entry.row) == placement)
     }
 
     pub(super) fn is_maintenance(&self, check: &Key) -> bool {
-        self.checks.get(check).is_some_and(|owned| owned.spec.is_none())
+        self.checks.get(check).is_some_and(|entry| entry.spec.is_none())
     }
 
     /// Whether the service will exist once all pending writes are on disk.

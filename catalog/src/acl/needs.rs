@@ -37,17 +37,17 @@ impl Command {
     ///
     /// # Errors
     /// [`Denied`], with the first missing permission.
-    pub fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
-        let write = |resource, name: &str| may.ask(Access::Write, resource, name);
+    pub fn permit(&self, store: &Store, permissions: &dyn Authorizer) -> Result<(), Denied> {
+        let write = |resource, name: &str| permissions.ask(Access::Write, resource, name);
         match self {
-            Self::Register(register) => self::register(register, store, may)?,
-            Self::Deregister(what) => return deregister(what, store, may),
-            Self::Kv(command) => key(command, may)?,
+            Self::Register(register) => self::register(register, store, permissions)?,
+            Self::Deregister(what) => return deregister(what, store, permissions),
+            Self::Kv(command) => key(command, permissions)?,
             Self::Fenced(fence, command) => {
-                read_fence(fence, may)?;
-                key(command, may)?;
+                read_fence(fence, permissions)?;
+                key(command, permissions)?;
             }
-            Self::Txn(txn) => return operations(txn, store, may),
+            Self::Txn(txn) => return operations(txn, store, permissions),
             Self::Session(command) => {
                 let of = |id| store.session(id).map_or(Ok(()), |session| write(Resource::Session, &session.node));
                 match command {
@@ -71,10 +71,12 @@ impl Command {
             }
             Self::Restore(_) | Self::Acl(_) => write(Resource::Acl, "")?,
             Self::Autopilot { .. } | Self::Signing(_) => write(Resource::Operator, "")?,
-            Self::Coordinate(placed) => write_node(&placed.node, store, may)?,
-            Self::Depend { node, .. } | Self::Conditions { node, .. } => write_node(node, store, may)?,
-            Self::Drain { node, service_id, .. } => write_check(node, &Check::maintenance(service_id, ""), store, may)?,
-            Self::Mesh(command) => return mesh(command, store, may),
+            Self::Coordinate(placed) => write_node(&placed.node, store, permissions)?,
+            Self::Depend { node, .. } | Self::Conditions { node, .. } => write_node(node, store, permissions)?,
+            Self::Drain { node, service_id, .. } => {
+                write_check(node, &Check::maintenance(service_id, ""), store, permissions)?
+            }
+            Self::Mesh(command) => return mesh(command, store, permissions),
             Self::Replication(ReplicationCommand::Start { .. } | ReplicationCommand::Stop) => write(Resource::Acl, "")?,
             Self::Authority(_)
             | Self::FeatureLevel(_)
@@ -90,23 +92,26 @@ impl Command {
     }
 }
 
-fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
+fn mesh(command: &MeshCommand, store: &Store, permissions: &dyn Authorizer) -> Result<(), Denied> {
     match command {
         MeshCommand::Put { entry, .. } => {
-            config_entry(entry.kind(), entry.name(), store, may)?;
+            config_entry(entry.kind(), entry.name(), store, permissions)?;
             // A chain reveals the services that it leads to.
             if matches!(entry.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter) {
-                entry.destinations().into_iter().try_for_each(|name| may.ask(Access::Read, Resource::Service, name))?;
+                entry
+                    .destinations()
+                    .into_iter()
+                    .try_for_each(|name| permissions.ask(Access::Read, Resource::Service, name))?;
             }
         }
-        MeshCommand::Delete { kind, name, .. } => config_entry(*kind, name, store, may)?,
+        MeshCommand::Delete { kind, name, .. } => config_entry(*kind, name, store, permissions)?,
         // An unknown ID changes nothing.
         MeshCommand::Intention(change) => {
             let name = change.destination(store.config_entries());
-            name.map_or(Ok(()), |name| config_entry(Kind::ServiceIntentions, name, store, may))?;
+            name.map_or(Ok(()), |name| config_entry(Kind::ServiceIntentions, name, store, permissions))?;
         }
         MeshCommand::ConfigureCa(_) | MeshCommand::DelegateCa { .. } => {
-            may.ask(Access::Write, Resource::Operator, "")?
+            permissions.ask(Access::Write, Resource::Operator, "")?
         }
         MeshCommand::PruneRoots { .. } => return Err(Denied::Leader),
     }
@@ -115,17 +120,17 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
 
 /// Rules are case-sensitive, and an entry applies to its name in any case. So a write also needs the permission for
 /// the spelling of the entry that it replaces, and for those of the registered service and its proxies.
-fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
+fn config_entry(kind: Kind, name: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let stored = store.config_entries().get(kind, name).map(|row| row.entry.name());
     let key = folded(name);
     let registered = store.services.of_name(&key).map(|service| service.name.as_str());
     let proxied: Vec<_> = store.services.in_mesh(&key).filter_map(|proxy| Proxy::destination_of(proxy)).collect();
     let mut spellings = [name].into_iter().chain(stored).chain(registered).chain(proxied.iter().map(String::as_str));
-    spellings.try_for_each(|name| kind.permit(Access::Write, name, may))
+    spellings.try_for_each(|name| kind.permit(Access::Write, name, permissions))
 }
 
 /// A registration needs `node:write` only if it creates or changes the node.
-fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Authorized {
+fn register(register: &Register, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let Register { node, skip_node_update, service, checks } = register;
     let same = store.node(&node.name).is_some_and(|old| {
         let same_id = node.id.is_none() || node.id == old.id;
@@ -134,22 +139,22 @@ fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Authori
         *skip_node_update || (same_id && same_fields)
     });
     // Success alone would reveal the node and its address.
-    let is_probe = service.is_none() && checks.is_empty() && !may.node_read(&node.name);
+    let is_probe = service.is_none() && checks.is_empty() && !permissions.node_read(&node.name);
     if !same || is_probe {
-        put_node(node, store, may)?;
+        put_node(node, store, permissions)?;
     }
     if let Some(service) = service {
-        put_service(&node.name, service, store, may)?;
+        put_service(&node.name, service, store, permissions)?;
     }
     checks.iter().try_for_each(|check| {
         let registered_with = service
             .as_ref()
             .filter(|service| folded(id_or_name(&service.id, &service.name)) == folded(&check.service_id));
         match registered_with {
-            Some(service) => may
+            Some(service) => permissions
                 .ask(Access::Write, Resource::Service, &service.name)
-                .and_then(|()| write_replaced_check(&node.name, check, store, may)),
-            None => write_check(&node.name, check, store, may),
+                .and_then(|()| write_replaced_check(&node.name, check, store, permissions)),
+            None => write_check(&node.name, check, store, permissions),
         }
     })
 }
@@ -160,104 +165,104 @@ const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
 }
 
 /// An instance replaces the one that has its id.
-fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Authorized {
-    may.ask(Access::Write, Resource::Service, &service.name)?;
+fn put_service(node: &str, service: &Service, store: &Store, permissions: &dyn Authorizer) -> Authorized {
+    permissions.ask(Access::Write, Resource::Service, &service.name)?;
     // A proxy gets the traffic of its destination.
-    Proxy::destination_of(service).map_or(Ok(()), |name| may.ask(Access::Write, Resource::Service, &name))?;
+    Proxy::destination_of(service).map_or(Ok(()), |name| permissions.ask(Access::Write, Resource::Service, &name))?;
     let old = store.service(node, id_or_name(&service.id, &service.name));
-    old.map_or(Ok(()), |old| may.ask(Access::Write, Resource::Service, &old.name))
+    old.map_or(Ok(()), |old| permissions.ask(Access::Write, Resource::Service, &old.name))
 }
 
 /// Rules are case-sensitive and the catalog is not, so the stored spelling of the node's name is checked.
-fn write_node(name: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
-    let write = |name| may.ask(Access::Write, Resource::Node, name);
+fn write_node(name: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
+    let write = |name| permissions.ask(Access::Write, Resource::Node, name);
     let stored = store.node(name).map_or(name, |node| &node.name);
     // The stored spelling in a refusal would reveal the node.
-    write(stored).or_else(|right| if may.node_read(stored) { Err(right) } else { write(name).and(Err(right)) })
+    write(stored).or_else(|right| if permissions.node_read(stored) { Err(right) } else { write(name).and(Err(right)) })
 }
 
 /// A node replaces the one that has its id, so both must be writable.
-fn put_node(node: &Node, store: &Store, may: &dyn Authorizer) -> Authorized {
-    write_node(&node.name, store, may)?;
-    node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| write_node(&old.name, store, may))
+fn put_node(node: &Node, store: &Store, permissions: &dyn Authorizer) -> Authorized {
+    write_node(&node.name, store, permissions)?;
+    node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| write_node(&old.name, store, permissions))
 }
 
 /// A refusal reveals the lock's current holder, so the key must be readable.
-fn read_fence(fence: &Sequencer, may: &dyn Authorizer) -> Authorized {
-    may.ask(Access::Read, Resource::Key, &fence.key)
+fn read_fence(fence: &Sequencer, permissions: &dyn Authorizer) -> Authorized {
+    permissions.ask(Access::Read, Resource::Key, &fence.key)
 }
 
 /// Requires write access to the owner of a check (its service, or else its node), and to the owner of the check that it
 /// replaces.
-fn write_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Authorized {
-    write_owner(node, &check.service_id, store, may)?;
-    write_replaced_check(node, check, store, may)
+fn write_check(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
+    write_owner(node, &check.service_id, store, permissions)?;
+    write_replaced_check(node, check, store, permissions)
 }
 
-fn write_replaced_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Authorized {
+fn write_replaced_check(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let old = store.check(node, id_or_name(&check.id, &check.name));
-    old.map_or(Ok(()), |old| write_owner(node, &old.service_id, store, may))
+    old.map_or(Ok(()), |old| write_owner(node, &old.service_id, store, permissions))
 }
 
-fn write_owner(node: &str, service: &str, store: &Store, may: &dyn Authorizer) -> Authorized {
+fn write_owner(node: &str, service: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     match store.service(node, service).filter(|_| !service.is_empty()) {
         Some(service) => {
             // A caller who may not see the instance is refused as if it did not exist.
-            if !may.service_read(&service.name) {
-                write_node(node, store, may)?;
+            if !permissions.service_read(&service.name) {
+                write_node(node, store, permissions)?;
             }
-            may.ask(Access::Write, Resource::Service, &service.name)
+            permissions.ask(Access::Write, Resource::Service, &service.name)
         }
-        None => write_node(node, store, may),
+        None => write_node(node, store, permissions),
     }
 }
 
 /// `node:write` allows removing anything on the node.
-fn deregister(what: &Deregister, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
+fn deregister(what: &Deregister, store: &Store, permissions: &dyn Authorizer) -> Result<(), Denied> {
     let (Deregister::Node(node) | Deregister::Service(node, _) | Deregister::Check(node, _)) = what;
-    let node_write = write_node(node, store, may);
+    let node_write = write_node(node, store, permissions);
     if node_write.is_ok() {
         return Ok(());
     }
     match what {
         Deregister::Node(_) => node_write?,
         Deregister::Service(_, id) => match store.service(node, id) {
-            Some(service) => may.ask(Access::Write, Resource::Service, &service.name)?,
+            Some(service) => permissions.ask(Access::Write, Resource::Service, &service.name)?,
             None => return Err(Denied::Unknown(TxnThing::Service(node.clone(), id.clone()))),
         },
         Deregister::Check(_, id) => match store.check(node, id) {
             Some(check) if check.service_id.is_empty() => node_write?,
-            Some(check) => may.ask(Access::Write, Resource::Service, &check.service_name)?,
+            Some(check) => permissions.ask(Access::Write, Resource::Service, &check.service_name)?,
             None => return Err(Denied::Unknown(TxnThing::Check(node.clone(), id.clone()))),
         },
     }
     Ok(())
 }
 
-fn key(command: &KvCommand, may: &dyn Authorizer) -> Authorized {
+fn key(command: &KvCommand, permissions: &dyn Authorizer) -> Authorized {
     let access = match command {
         // Which number the key gets is not known yet.
         KvCommand::DeleteTree { .. } | KvCommand::Sequence { .. } => Access::WriteBelow,
         _ => Access::Write,
     };
-    may.ask(access, Resource::Key, command.key())
+    permissions.ask(access, Resource::Key, command.key())
 }
 
-fn operations(txn: &Txn, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
-    txn.fence.as_ref().map_or(Ok(()), |fence| read_fence(fence, may))?;
-    let missing = |(at, op): (usize, &TxnOp)| operation(op, store, may).err().map(|right| (at, right));
+fn operations(txn: &Txn, store: &Store, permissions: &dyn Authorizer) -> Result<(), Denied> {
+    txn.fence.as_ref().map_or(Ok(()), |fence| read_fence(fence, permissions))?;
+    let missing = |(at, op): (usize, &TxnOp)| operation(op, store, permissions).err().map(|right| (at, right));
     let denied: Vec<_> = txn.ops.iter().enumerate().filter_map(missing).collect();
     if denied.is_empty() { Ok(()) } else { Err(Denied::Operations(denied)) }
 }
 
-fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Authorized {
+fn operation(op: &TxnOp, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     match op {
-        TxnOp::Look(look) => self::look(look, may),
-        TxnOp::Kv(command) => key(command, may),
-        TxnOp::Put(TxnPut::Node(node), _) => put_node(node, store, may),
-        TxnOp::Put(TxnPut::Service(service), _) => put_service(&service.node, service, store, may),
-        TxnOp::Put(TxnPut::Check(check), _) => write_check(&check.node, check, store, may),
-        TxnOp::Remove(what, _) => match deregister(what, store, may) {
+        TxnOp::Look(look) => self::look(look, permissions),
+        TxnOp::Kv(command) => key(command, permissions),
+        TxnOp::Put(TxnPut::Node(node), _) => put_node(node, store, permissions),
+        TxnOp::Put(TxnPut::Service(service), _) => put_service(&service.node, service, store, permissions),
+        TxnOp::Put(TxnPut::Check(check), _) => write_check(&check.node, check, store, permissions),
+        TxnOp::Remove(what, _) => match deregister(what, store, permissions) {
             Ok(()) => Ok(()),
             // The refusal names the node, whatever is missing, as in Consul.
             Err(_) => {
@@ -270,11 +275,11 @@ fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Authorized {
 
 /// Rows that are read are filtered afterwards. But whether a condition holds also reveals something, so those need a
 /// permission here.
-fn look(look: &TxnLook, may: &dyn Authorizer) -> Authorized {
+fn look(look: &TxnLook, permissions: &dyn Authorizer) -> Authorized {
     match look {
-        TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => may.ask(Access::Read, Resource::Key, key),
+        TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => permissions.ask(Access::Read, Resource::Key, key),
         // As in Consul.
-        TxnLook::NoKey(key) => may.ask(Access::Write, Resource::Key, key),
+        TxnLook::NoKey(key) => permissions.ask(Access::Write, Resource::Key, key),
         TxnLook::Key(_)
         | TxnLook::KeyOrEmpty(_)
         | TxnLook::Tree(_)
@@ -286,14 +291,15 @@ fn look(look: &TxnLook, may: &dyn Authorizer) -> Authorized {
 
 impl TxnRow {
     /// Whether the caller may read it.
-    pub fn is_seen(&self, may: &dyn Authorizer) -> bool {
+    pub fn is_seen(&self, permissions: &dyn Authorizer) -> bool {
         match self {
-            Self::Key(row) | Self::KeyOnly(row) => may.key_read(row.key()),
-            Self::EmptyKey(key) => may.key_read(key),
-            Self::Node(node) => may.node_read(&node.name),
-            Self::Service(service) => may.node_read(&service.node) && may.service_read(&service.name),
+            Self::Key(row) | Self::KeyOnly(row) => permissions.key_read(row.key()),
+            Self::EmptyKey(key) => permissions.key_read(key),
+            Self::Node(node) => permissions.node_read(&node.name),
+            Self::Service(service) => permissions.node_read(&service.node) && permissions.service_read(&service.name),
             Self::Check(check) => {
-                may.node_read(&check.node) && (check.service_name.is_empty() || may.service_read(&check.service_name))
+                permissions.node_read(&check.node)
+                    && (check.service_name.is_empty() || permissions.service_read(&check.service_name))
             }
         }
     }
@@ -312,8 +318,8 @@ impl Query {
     ///
     /// # Errors
     /// [`Denied`], with the missing permission.
-    pub fn permit(&self, store: &Store, may: &dyn Authorizer, listed: bool) -> Result<(), Denied> {
-        let read = |resource, name: &str| may.ask(Access::Read, resource, name);
+    pub fn permit(&self, store: &Store, permissions: &dyn Authorizer, listed: bool) -> Result<(), Denied> {
+        let read = |resource, name: &str| permissions.ask(Access::Read, resource, name);
         let of_query = |query: &PreparedQuery| match query.has_rights() {
             true => read(Resource::Query, &query.name),
             false => Ok(()),
@@ -321,7 +327,7 @@ impl Query {
         match self {
             Self::KvGet { key } => read(Resource::Key, key)?,
             Self::KvList { prefix } | Self::KvKeys { prefix, .. } if listed => {
-                may.ask(Access::List, Resource::Key, prefix)?;
+                permissions.ask(Access::List, Resource::Key, prefix)?;
             }
             Self::Coordinate { node } => {
                 read(Resource::Node, store.node(node).map_or(&**node, |found| &found.name))?;
@@ -329,10 +335,11 @@ impl Query {
             Self::PreparedQuery { id } => store.prepared(*id).map_or(Ok(()), |query| of_query(query))?,
             Self::Explain { name } => crate::query::resolve(store, name).map_or(Ok(()), |query| of_query(&query))?,
             Self::Acl(_) => read(Resource::Acl, "")?,
-            Self::Mesh(MeshQuery::Merged(query)) => query.permit(store, may, listed)?,
-            Self::Mesh(query) => query.permit(store, may)?,
+            Self::Mesh(MeshQuery::Merged(query)) => query.permit(store, permissions, listed)?,
+            Self::Mesh(query) => query.permit(store, permissions)?,
             Self::Txn { looks } => {
-                let missing = |(at, look): (usize, &TxnLook)| self::look(look, may).err().map(|right| (at, right));
+                let missing =
+                    |(at, look): (usize, &TxnLook)| self::look(look, permissions).err().map(|right| (at, right));
                 let denied: Vec<_> = looks.iter().enumerate().filter_map(missing).collect();
                 if !denied.is_empty() {
                     return Err(Denied::Operations(denied));

@@ -101,10 +101,10 @@ impl Target {
     }
 
     /// Whether a monitor with these permissions may vote on it.
-    pub fn permits(&self, may: &dyn Authorizer) -> bool {
+    pub fn permits(&self, permissions: &dyn Authorizer) -> bool {
         match &*self.check.service_name {
-            "" => may.allows(Access::Write, Resource::Node, &self.check.node),
-            service => may.allows(Access::Write, Resource::Service, service),
+            "" => permissions.allows(Access::Write, Resource::Node, &self.check.node),
+            service => permissions.allows(Access::Write, Resource::Service, service),
         }
     }
 

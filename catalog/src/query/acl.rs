@@ -99,13 +99,13 @@ impl Linked {
 }
 
 /// The rows, by name or id.
-pub(super) fn run(store: &Store, query: &AclQuery, may: &dyn Authorizer) -> (Index, Vec<Linked>) {
+pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer) -> (Index, Vec<Linked>) {
     let acl = store.acl();
     let named = |by: &AclBy, id: fn(&Acl, Uuid) -> Option<AclRow>, name: fn(&Acl, &str) -> Option<AclRow>| match by {
         AclBy::Id(by) => id(acl, *by),
         AclBy::Name(by) => name(acl, by),
     };
-    let token = |token: &Arc<Token>| AclRow::Token(redacted(token, may));
+    let token = |token: &Arc<Token>| AclRow::Token(redacted(token, permissions));
     let rows: Vec<AclRow> = match query {
         AclQuery::Policies => {
             let mut policies: Vec<_> = acl.policies().cloned().collect();
@@ -170,16 +170,16 @@ impl WantedTokens {
 }
 
 /// The token as this client may see it.
-fn redacted(token: &Arc<Token>, may: &dyn Authorizer) -> Arc<Token> {
-    if may.acl_write() {
+fn redacted(token: &Arc<Token>, permissions: &dyn Authorizer) -> Arc<Token> {
+    if permissions.acl_write() {
         return Arc::clone(token);
     }
     Arc::new(Token { secret: Secret::from(HIDDEN.to_owned()), ..(**token).clone() })
 }
 
 /// The prepared query as this client may see it.
-pub(super) fn without_token(query: &Arc<PreparedQuery>, may: &dyn Authorizer) -> Arc<PreparedQuery> {
-    if query.token.is_empty() || may.acl_write() {
+pub(super) fn without_token(query: &Arc<PreparedQuery>, permissions: &dyn Authorizer) -> Arc<PreparedQuery> {
+    if query.token.is_empty() || permissions.acl_write() {
         return Arc::clone(query);
     }
     Arc::new(PreparedQuery { token: HIDDEN.to_owned(), ..(**query).clone() })

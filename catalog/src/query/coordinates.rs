@@ -7,13 +7,13 @@ use crate::store::Store;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
-    let readable = |row: &&Arc<NodeCoordinate>| may.node_read(&row.node);
+pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
+    let readable = |row: &&Arc<NodeCoordinate>| permissions.node_read(&row.node);
     (store.coordinates.index, store.coordinates.rows().values().filter(readable).cloned().collect())
 }
 
-pub(super) fn of_node(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
-    let row = store.coordinates.get(&folded(name)).filter(|row| may.node_read(&row.node));
+pub(super) fn of_node(store: &Store, name: &str, permissions: &dyn Authorizer) -> (Index, Vec<Arc<NodeCoordinate>>) {
+    let row = store.coordinates.get(&folded(name)).filter(|row| permissions.node_read(&row.node));
     (store.coordinates.index, row.cloned().into_iter().collect())
 }
 

@@ -16,13 +16,13 @@ pub enum ServiceConsumer {
 }
 
 /// The consumers that the caller may read, by the folded name of the service that they look up.
-pub(super) fn consumers(store: &Store, may: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> {
+pub(super) fn consumers(store: &Store, permissions: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> {
     let mut consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> = BTreeMap::new();
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
         let Some(consumer) = consumer(store, node, by, service) else { continue };
         let readable = match &consumer {
-            ServiceConsumer::Service(name) => may.service_read(name),
-            ServiceConsumer::Node(name) => may.node_read(name),
+            ServiceConsumer::Service(name) => permissions.service_read(name),
+            ServiceConsumer::Node(name) => permissions.node_read(name),
         };
         if readable {
             consumers.entry(Arc::clone(service)).or_default().insert(consumer);

@@ -42,25 +42,26 @@ impl NodeDump {
 }
 
 /// Every node, by name.
-pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
+pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
     let index = store.nodes.index.max(store.services.index).max(store.checks.index).max(store.dependencies.index);
-    let readable = store.nodes().filter(|node| may.node_read(&node.name));
-    (index, readable.map(|node| dump(store, node, may)).collect())
+    let readable = store.nodes().filter(|node| permissions.node_read(&node.name));
+    (index, readable.map(|node| dump(store, node, permissions)).collect())
 }
 
 /// One node, if it is there.
-pub(super) fn one(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
-    let (index, found) = super::nodes::node(store, name, may);
-    (index, found.iter().map(|(node, _)| dump(store, node, may)).collect())
+pub(super) fn one(store: &Store, name: &str, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
+    let (index, found) = super::nodes::node(store, name, permissions);
+    (index, found.iter().map(|(node, _)| dump(store, node, permissions)).collect())
 }
 
-fn dump(store: &Store, node: &Arc<Node>, may: &dyn Authorizer) -> NodeDump {
+fn dump(store: &Store, node: &Arc<Node>, permissions: &dyn Authorizer) -> NodeDump {
     let key = node.name.folded();
-    let services = store.services.of_node(&key).filter(|service| may.service_read(&service.name)).cloned().collect();
-    let checks = store.checks.of_node(&key).filter(|check| may_read(may, check)).cloned().collect();
+    let services =
+        store.services.of_node(&key).filter(|service| permissions.service_read(&service.name)).cloned().collect();
+    let checks = store.checks.of_node(&key).filter(|check| may_read(permissions, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
         match consumer(store, &key, by, service)? {
-            ServiceConsumer::Service(name) => may.service_read(&name).then(|| (name, Arc::clone(service))),
+            ServiceConsumer::Service(name) => permissions.service_read(&name).then(|| (name, Arc::clone(service))),
             ServiceConsumer::Node(_) => None,
         }
     });

@@ -40,12 +40,12 @@ pub struct EndpointQuery {
 }
 
 impl EndpointQuery {
-    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Vec<Instance>) {
+    pub(super) fn run(&self, store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Instance>) {
         let rows = store.endpoints(&self.service, self.origin);
         // No index records that an instance has stopped serving this name, so the index of the whole table is used.
         let names = rows.iter().map(|service| services::service_index(store, &service.name, true));
         let index = names.fold(store.services.index.max(store.config_entries().index), Index::max);
-        if !may.service_read(&self.service) {
+        if !permissions.service_read(&self.service) {
             return (index, Vec::new());
         }
         let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, range: NodeRange::ALL };
@@ -55,7 +55,7 @@ impl EndpointQuery {
         let instances = rows
             .into_iter()
             .filter_map(|service| Some(health::instance(store, store.node(&service.node)?, service)))
-            .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(may, &found.service))
+            .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(permissions, &found.service))
             .filter(|found| !self.passing || found.counts_as_passing())
             .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
             .map(|found| with_address(address_of(found.service.kind), found));
@@ -142,7 +142,7 @@ impl Store {
 pub(super) fn gateway_services(
     store: &Store,
     gateway: &str,
-    may: &dyn Authorizer,
+    permissions: &dyn Authorizer,
     budget: &mut Budget,
 ) -> Result<Vec<GatewayService>, Overrun> {
     let entries = store.config_entries();
@@ -163,7 +163,7 @@ pub(super) fn gateway_services(
             ..wildcard.clone()
         }));
     }
-    links.retain(|link| may.service_read(&link.service.name));
+    links.retain(|link| permissions.service_read(&link.service.name));
     links.sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
     Ok(links)
 }

@@ -9,7 +9,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The entries that are wanted, the newest first.
-pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer) -> (Index, Vec<Arc<JournalEntry>>) {
+pub(super) fn entries(
+    store: &Store,
+    wanted: &JournalQuery,
+    permissions: &dyn Authorizer,
+) -> (Index, Vec<Arc<JournalEntry>>) {
     let JournalQuery { since_ms, kind, about, limit } = wanted;
     let kinds = EventKind::ALL.into_iter().filter(|any| kind.is_none_or(|kind| kind == *any));
     let about = about.as_deref().map(folded);
@@ -18,7 +22,7 @@ pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer
         let mut keys = HashSet::new();
         let recent = store.journal.of(kind).filter(|entry| entry.unix_ms >= *since_ms);
         let matching = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
-        let readable = matching.filter(|entry| is_readable(&entry.event, may));
+        let readable = matching.filter(|entry| is_readable(&entry.event, permissions));
         // Unless the query is narrowed, list each key once: a busy key would hide everything else.
         let deduplicated = readable.filter(move |entry| match &entry.event {
             Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
@@ -44,11 +48,13 @@ fn is_about(event: &Event, about: &str) -> bool {
     }
 }
 
-fn is_readable(event: &Event, may: &dyn Authorizer) -> bool {
+fn is_readable(event: &Event, permissions: &dyn Authorizer) -> bool {
     match event {
-        Event::Node { node, .. } | Event::Server { node, .. } => may.node_read(node),
-        Event::Service { node, service, .. } => may.node_read(node) && may.service_read(service),
-        Event::Check { node, service, .. } => may.node_read(node) && (service.is_empty() || may.service_read(service)),
-        Event::Key { key, .. } => may.key_read(key),
+        Event::Node { node, .. } | Event::Server { node, .. } => permissions.node_read(node),
+        Event::Service { node, service, .. } => permissions.node_read(node) && permissions.service_read(service),
+        Event::Check { node, service, .. } => {
+            permissions.node_read(node) && (service.is_empty() || permissions.service_read(service))
+        }
+        Event::Key { key, .. } => permissions.key_read(key),
     }
 }

@@ -83,16 +83,21 @@ pub fn qualified_name(service: &str) -> String {
 }
 
 impl MeshQuery {
-    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Rows) {
-        self.run_within(store, may, &mut Budget::new(READ_MAX)).unwrap_or_else(|Overrun| {
+    pub(super) fn run(&self, store: &Store, permissions: &dyn Authorizer) -> (Index, Rows) {
+        self.run_within(store, permissions, &mut Budget::new(READ_MAX)).unwrap_or_else(|Overrun| {
             (store.config_entries().index.max(store.services.index), Rows::Mesh(MeshRows::TooLarge))
         })
     }
 
-    fn run_within(&self, store: &Store, may: &dyn Authorizer, budget: &mut Budget) -> Result<(Index, Rows), Overrun> {
+    fn run_within(
+        &self,
+        store: &Store,
+        permissions: &dyn Authorizer,
+        budget: &mut Budget,
+    ) -> Result<(Index, Rows), Overrun> {
         let entries = store.config_entries();
         let is_shown = |IntentionRef { entry, source, .. }: &IntentionRef<'_>| {
-            reads_source(&source.peer, &source.name, may) || may.shows(Resource::Intention, &entry.name)
+            reads_source(&source.peer, &source.name, permissions) || permissions.shows(Resource::Intention, &entry.name)
         };
         let rows = match self {
             Self::Entry(kind, name) => {
@@ -105,7 +110,7 @@ impl MeshQuery {
                 let rows = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
                 let is_readable = |row: &&ConfigRow| {
                     let needed = row.entry.kind().resource(Access::Read, row.entry.name());
-                    needed.is_none_or(|(resource, name)| may.shows(resource, name))
+                    needed.is_none_or(|(resource, name)| permissions.shows(resource, name))
                 };
                 MeshRows::Entries(rows.filter(is_readable).cloned().collect())
             }
@@ -129,13 +134,13 @@ impl MeshQuery {
             Self::Defaults(service, upstreams) => {
                 MeshRows::Defaults(Box::new(entries.central_defaults(service, upstreams.iter().map(String::as_str))))
             }
-            Self::Endpoints(query) => return Ok(with(query.run(store, may), Rows::Instances)),
+            Self::Endpoints(query) => return Ok(with(query.run(store, permissions), Rows::Instances)),
             Self::GatewayServices(gateway) => {
-                let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, may, budget)?);
+                let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, permissions, budget)?);
                 return Ok((entries.index.max(store.services.index), Rows::Mesh(rows)));
             }
             Self::GatewayIntentions(gateway) => {
-                let links = endpoints::gateway_services(store, gateway, may, budget)?;
+                let links = endpoints::gateway_services(store, gateway, permissions, budget)?;
                 let names: BTreeSet<_> = links.iter().map(|link| folded(&link.service.name)).collect();
                 let is_about = |IntentionRef { entry, .. }: &IntentionRef<'_>| {
                     !names.is_empty() && entry.name == WILDCARD || names.contains(&folded(&entry.name))
@@ -144,12 +149,12 @@ impl MeshQuery {
                 return Ok((entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found))));
             }
             Self::Summary(query) => {
-                return Ok(with(query.run(store, may, budget)?, |summary| {
+                return Ok(with(query.run(store, permissions, budget)?, |summary| {
                     Rows::Mesh(MeshRows::Summary(Box::new(summary)))
                 }));
             }
             Self::Merged(query) => {
-                let (index, rows) = query.run(store, may);
+                let (index, rows) = query.run(store, permissions);
                 return Ok((index.max(entries.index), merged(rows, entries, budget)?));
             }
             Self::Roots => return Ok(with(roots(store), Rows::Mesh)),
@@ -177,17 +182,17 @@ impl MeshQuery {
     }
 
     /// Checks the permission to run this query at all. A [`Self::Merged`] query needs that of its inner query.
-    pub(crate) fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Right> {
+    pub(crate) fn permit(&self, store: &Store, permissions: &dyn Authorizer) -> Result<(), Right> {
         let entries = store.config_entries();
-        let read = |resource, name: &str| may.ask(Access::Read, resource, name);
-        let either_side = |one: &Intention| match reads_source(&one.source_peer, &one.source_name, may) {
+        let read = |resource, name: &str| permissions.ask(Access::Read, resource, name);
+        let either_side = |one: &Intention| match reads_source(&one.source_peer, &one.source_name, permissions) {
             true => Ok(()),
             false => read(Resource::Intention, &one.destination_name),
         };
         match self {
             Self::Entry(kind, name) => {
-                kind.permit(Access::Read, name, may)?;
-                entries.get(*kind, name).map_or(Ok(()), |row| kind.permit(Access::Read, row.entry.name(), may))
+                kind.permit(Access::Read, name, permissions)?;
+                entries.get(*kind, name).map_or(Ok(()), |row| kind.permit(Access::Read, row.entry.name(), permissions))
             }
             Self::Intention(source, destination) => {
                 entries.intention(source, destination).as_ref().map_or(Ok(()), either_side)
@@ -205,8 +210,8 @@ impl MeshQuery {
     }
 }
 
-fn reads_source(peer: &str, source: &str, may: &dyn Authorizer) -> bool {
-    peer.is_empty() && may.allows(Access::Read, Resource::Intention, source)
+fn reads_source(peer: &str, source: &str, permissions: &dyn Authorizer) -> bool {
+    peer.is_empty() && permissions.allows(Access::Read, Resource::Intention, source)
 }
 
 fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {

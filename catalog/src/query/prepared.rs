@@ -43,31 +43,31 @@ pub struct Executed {
 }
 
 /// A query's index is that of its last change; a missing one has the index of the table.
-pub(super) fn one(store: &Store, id: Uuid, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
+pub(super) fn one(store: &Store, id: Uuid, permissions: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     match store.prepared.get(id) {
-        Some(query) => (query.modify_index, readable(std::iter::once(query), may)),
+        Some(query) => (query.modify_index, readable(std::iter::once(query), permissions)),
         None => (store.prepared.index, Vec::new()),
     }
 }
 
-pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
+pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     // An unnamed query is protected only by its id, so only callers with `acl:write` may list it.
-    let known = store.prepared.rows().values().filter(|query| query.has_rights() || may.acl_write());
-    (store.prepared.index, readable(known, may))
+    let known = store.prepared.rows().values().filter(|query| query.has_rights() || permissions.acl_write());
+    (store.prepared.index, readable(known, permissions))
 }
 
 /// The query that would be run, with its template rendered.
-pub(super) fn explain(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
+pub(super) fn explain(store: &Store, name: &str, permissions: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     let found = resolve(store, name).map(Arc::new);
-    (store.prepared.index, readable(found.iter(), may))
+    (store.prepared.index, readable(found.iter(), permissions))
 }
 
 fn readable<'a>(
     queries: impl Iterator<Item = &'a Arc<PreparedQuery>>,
-    may: &dyn Authorizer,
+    permissions: &dyn Authorizer,
 ) -> Vec<Arc<PreparedQuery>> {
-    let readable = |query: &&Arc<PreparedQuery>| !query.has_rights() || may.query_read(&query.name);
-    queries.filter(readable).map(|query| without_token(query, may)).collect()
+    let readable = |query: &&Arc<PreparedQuery>| !query.has_rights() || permissions.query_read(&query.name);
+    queries.filter(readable).map(|query| without_token(query, permissions)).collect()
 }
 
 /// The query that this name or id refers to, with its template rendered.
@@ -77,7 +77,7 @@ pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
 }
 
 /// Runs a query; `None`: there is none of this name. Failover is the caller's job: see [`failover`].
-pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<Executed> {
+pub fn execute(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
     let candidates = match wanted.connect || execution.connect {
         true => store.endpoints(&wanted.service, Origin::Mesh),
@@ -86,7 +86,7 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
     let mut instances: Vec<Instance> = candidates
         .into_iter()
         .filter_map(|service| Some((store.node(&service.node)?, service)))
-        .filter(|(node, service)| wanted.selects(node, service) && super::may_read_instance(may, service))
+        .filter(|(node, service)| wanted.selects(node, service) && super::may_read_instance(permissions, service))
         .map(|(node, service)| health::instance(store, node, service))
         .filter(|instance| is_healthy(instance, &wanted) || instance.is_retained())
         .collect();
@@ -103,15 +103,16 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
 }
 
 /// The query, if it finds no healthy instance in this store and names other datacenters to try.
-pub fn failover(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<PreparedQuery> {
+pub fn failover(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> Option<PreparedQuery> {
     store.prepared.resolve(&execution.name).filter(|query| query.service.failover != Failover::default())?;
-    resolve(store, &execution.name).filter(|_| !finds_healthy(store, execution, may))
+    resolve(store, &execution.name).filter(|_| !finds_healthy(store, execution, permissions))
 }
 
 /// Whether a query finds an instance that it would also find without retention.
 #[doc(hidden)]
-pub fn finds_healthy(store: &Store, execution: &Execution, may: &dyn Authorizer) -> bool {
-    let found = execute(store, &Execution { limit: 0, ..execution.clone() }, may).zip(resolve(store, &execution.name));
+pub fn finds_healthy(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> bool {
+    let found =
+        execute(store, &Execution { limit: 0, ..execution.clone() }, permissions).zip(resolve(store, &execution.name));
     found.is_some_and(|(found, query)| found.instances.iter().any(|instance| is_healthy(instance, &query.service)))
 }
 

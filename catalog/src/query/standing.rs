@@ -48,9 +48,14 @@ pub(super) fn index(store: &Store) -> Index {
 
 /// All instances. With `after`, only those of the services that have changed since, if such a result can express all
 /// changes.
-pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: &dyn Authorizer) -> (Index, Standings) {
+pub(super) fn all(
+    store: &Store,
+    only_passing: bool,
+    after: Option<Index>,
+    permissions: &dyn Authorizer,
+) -> (Index, Standings) {
     let of = |name: &str| {
-        let readable = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
+        let readable = services::rows(store, name).filter(|(_, service)| may_read_instance(permissions, service));
         let instances = readable.map(|(node, service)| health::instance(store, node, service));
         let wanted = instances.filter(|instance| !only_passing || instance.counts_as_passing());
         wanted.map(|instance| standing(store, instance))
@@ -62,7 +67,9 @@ pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: 
             let before = rows.len();
             rows.extend(of(name));
             // An incremental result cannot express that a service has no matching instance left.
-            if rows.len() == before && store.services.of_name(name).any(|service| may.service_read(&service.name)) {
+            if rows.len() == before
+                && store.services.of_name(name).any(|service| permissions.service_read(&service.name))
+            {
                 return None;
             }
         }

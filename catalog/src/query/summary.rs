@@ -35,18 +35,18 @@ impl SummaryQuery {
     pub(super) fn run(
         &self,
         store: &Store,
-        may: &dyn Authorizer,
+        permissions: &dyn Authorizer,
         budget: &mut Budget,
     ) -> Result<(Index, Summary), Overrun> {
-        let (index, nodes) = dump::all(store, may);
+        let (index, nodes) = dump::all(store, permissions);
         let entries = store.config_entries();
         let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
-        let gateways = gateways.map(|row| row.entry.name()).filter(|name| may.service_read(name));
+        let gateways = gateways.map(|row| row.entry.name()).filter(|name| permissions.service_read(name));
         let subject = self.subject.as_deref();
         let sides = subject.into_iter().flat_map(|name| [(Side::Source, name), (Side::Destination, name)]);
         let mut links = Vec::new();
         for name in gateways {
-            links.extend(endpoints::gateway_services(store, name, may, budget)?);
+            links.extend(endpoints::gateway_services(store, name, permissions, budget)?);
         }
         let summary = Summary {
             nodes,

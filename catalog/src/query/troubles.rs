@@ -106,15 +106,15 @@ impl Authorizer for Uncounted<'_> {
 }
 
 /// All that is wrong, the worst first, then outages, then the newest.
-pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) {
+pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Trouble>) {
     let index = standing::index(store).max(store.dependencies.index).max(store.conditions.index);
     let index = index.max(store.journal.index_of(EventKind::Server));
     let with_status = |status| store.checks.with_status(Some(status), NodeRange::ALL);
     let (maintenance, mut failing): (Vec<_>, Vec<_>) =
         with_status(Status::Critical).chain(with_status(Status::Warning)).partition(|check| check.id.is_maintenance());
-    failing.retain(|check| may_read(may, check));
+    failing.retain(|check| may_read(permissions, check));
     failing.sort_by_cached_key(|check| (check.node.folded(), check.id.folded()));
-    let uncounted = &Uncounted(may);
+    let uncounted = &Uncounted(permissions);
     let failed_nodes: BTreeSet<Arc<str>> =
         failing.iter().filter(|check| is_serf_health(check)).map(|check| check.node.folded()).collect();
     let mut troubles = Vec::new();
@@ -135,8 +135,10 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
         let count = || store.services.of_name(name).filter(|service| uncounted.node_read(&service.node)).count();
         of_service(store, checks, *sizes.entry(name).or_insert_with(count))
     });
-    let mut of_services: Vec<_> =
-        failing.chain(of_maintenance(store, &maintenance, may)).chain(of_minimums(store, may)).collect();
+    let mut of_services: Vec<_> = failing
+        .chain(of_maintenance(store, &maintenance, permissions))
+        .chain(of_minimums(store, permissions))
+        .collect();
     if !of_services.is_empty() {
         let consumers = consumers(store, uncounted);
         for trouble in &mut of_services {
@@ -144,8 +146,8 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
         }
     }
     troubles.append(&mut of_services);
-    troubles.extend(of_servers(store, &failed_nodes, may));
-    troubles.extend(of_agents(store, &failed_nodes, may));
+    troubles.extend(of_servers(store, &failed_nodes, permissions));
+    troubles.extend(of_agents(store, &failed_nodes, permissions));
     troubles.sort_by(|a, b| {
         let rank = |trouble: &Trouble| Reverse((trouble.status, trouble.cause.is_outage(), trouble.since_ms));
         rank(a).cmp(&rank(b)).then_with(|| a.cause.name().cmp(b.cause.name()))
@@ -157,8 +159,8 @@ fn is_serf_health(check: &Check) -> bool {
     *folded(&check.id) == *folded(SERF_HEALTH)
 }
 
-fn of_node(store: &Store, check: &Arc<Check>, may: &dyn Authorizer) -> Trouble {
-    let services = store.services_of(&check.node).filter(|service| may.service_read(&service.name));
+fn of_node(store: &Store, check: &Arc<Check>, permissions: &dyn Authorizer) -> Trouble {
+    let services = store.services_of(&check.node).filter(|service| permissions.service_read(&service.name));
     Trouble {
         cause: Cause::Node(Arc::clone(check)),
         status: check.status,
@@ -188,11 +190,11 @@ fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Troubl
 }
 
 /// The unhealthy servers, except those whose node has failed, which is a trouble already.
-fn of_servers(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
+fn of_servers(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn Authorizer) -> Vec<Trouble> {
     let servers = store.services.of_name("consul").filter(|server| !failed_nodes.contains(&*folded(&server.node)));
     let trouble = |server: &Arc<Service>| {
         let (state, since_ms) = store.server_state(&server.node).filter(|(state, _)| !state.is_well())?;
-        may.node_read(&server.node).then(|| Trouble {
+        permissions.node_read(&server.node).then(|| Trouble {
             cause: Cause::Server(server.node.clone(), state),
             status: if state == ServerState::Silent { Status::Critical } else { Status::Warning },
             since_ms: Some(since_ms),
@@ -204,7 +206,7 @@ fn of_servers(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Author
 }
 
 /// Maintenance is intended, so it is a trouble only for a service that has no usable instance left.
-fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -> Vec<Trouble> {
+fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
     let mut services: BTreeMap<Arc<str>, Vec<(&Arc<Service>, &Check)>> = BTreeMap::new();
     for check in checks {
         let whole_node = check.service_id.is_empty().then(|| store.services_of(&check.node));
@@ -216,7 +218,7 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -
         if store.services.of_name(&name).any(|instance| store.status_of(instance) != Status::Critical) {
             return None;
         }
-        affected.retain(|(instance, _)| may_read_instance(may, instance));
+        affected.retain(|(instance, _)| may_read_instance(permissions, instance));
         let service = affected.first()?.0.name.clone();
         let reasons = affected.iter().map(|(_, check)| check.notes.clone()).collect();
         let since_ms = affected.iter().filter_map(|(_, check)| since_ms(store, check)).max();
@@ -225,22 +227,27 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -
         affected.retain(|(instance, _)| seen.insert((instance.node.folded(), instance.id.folded())));
         let with_node = |instance: &Arc<Service>| Some((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
         let instances = affected.iter().filter_map(|(instance, _)| with_node(instance)).collect();
-        let of = store.services.of_name(&name).filter(|instance| Uncounted(may).node_read(&instance.node)).count();
+        let of =
+            store.services.of_name(&name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count();
         let cause = Cause::Maintenance { service, reasons, instances, of };
         Some(Trouble { cause, status: Status::Critical, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() })
     };
     services.into_iter().filter_map(trouble).collect()
 }
 
-fn of_minimums<'a>(store: &'a Store, may: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
+fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
     store.retention.pools.iter().filter_map(move |(key, pool)| {
         let shortfall = Some(store.retention.shortfall(key)).filter(|shortfall| *shortfall > 0)?;
         let service = store.config_entries().get(crate::mesh::Kind::ServiceDefaults, &key.service)?.entry.name();
         let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
         let cause = Cause::BelowMinimum {
-            service: may.service_read(service).then(|| service.into())?,
+            service: permissions.service_read(service).then(|| service.into())?,
             of_proxies: key.of_proxies,
-            retained: pool.retained().filter_map(instance).filter(|(_, one)| may_read_instance(may, one)).collect(),
+            retained: pool
+                .retained()
+                .filter_map(instance)
+                .filter(|(_, one)| may_read_instance(permissions, one))
+                .collect(),
             passing: pool.passing,
             minimum: pool.passing + shortfall,
             of: pool.active,
@@ -256,7 +263,7 @@ fn of_minimums<'a>(store: &'a Store, may: &'a dyn Authorizer) -> impl Iterator<I
 }
 
 /// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.
-fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
+fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn Authorizer) -> Vec<Trouble> {
     let full = store.nodes_at_dependency_limit().into_iter().filter_map(|node| store.node(node));
     let trouble = |name: &NodeName| {
         let condition = Condition::new(ConditionKind::DependencyLimit, "not all look-ups from this node are recorded");
@@ -268,11 +275,12 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, may: &dyn Authori
             asked_by: BTreeSet::new(),
         }
     };
-    let mut troubles: Vec<_> = full.filter(|node| may.node_read(&node.name)).map(|node| trouble(&node.name)).collect();
+    let mut troubles: Vec<_> =
+        full.filter(|node| permissions.node_read(&node.name)).map(|node| trouble(&node.name)).collect();
     for (key, reported) in &store.conditions.rows {
-        let Some(node) = store.node(key).filter(|node| may.node_read(&node.name)) else { continue };
+        let Some(node) = store.node(key).filter(|node| permissions.node_read(&node.name)) else { continue };
         // Details name files, addresses and services.
-        let detailed = may.allows(Access::Read, Resource::Agent, &node.name);
+        let detailed = permissions.allows(Access::Read, Resource::Agent, &node.name);
         for (condition, since_ms) in reported.iter() {
             if failed_nodes.contains(key) && condition.kind() != Some(ConditionKind::Unreachable) {
                 continue;

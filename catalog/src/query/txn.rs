@@ -8,13 +8,13 @@ use crate::txn::{TxnFault, TxnLook, TxnResult, TxnRow};
 use std::sync::Arc;
 
 /// The index is the highest among the rows that are read.
-pub(super) fn run(store: &Store, looks: &[TxnLook], may: &dyn Authorizer) -> (Index, TxnResult) {
+pub(super) fn run(store: &Store, looks: &[TxnLook], permissions: &dyn Authorizer) -> (Index, TxnResult) {
     let index = looks.iter().map(|look| index(store, &target(look))).max().unwrap_or_default();
-    let readable = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(may)).collect();
+    let readable = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(permissions)).collect();
     (
         index,
         each(looks, |look| {
-            store.look(look).map(readable).or_else(|fault| hide_if_unreadable(fault, &target(look), may))
+            store.look(look).map(readable).or_else(|fault| hide_if_unreadable(fault, &target(look), permissions))
         }),
     )
 }
@@ -64,10 +64,14 @@ fn index(store: &Store, target: &Target<'_>) -> Index {
 }
 
 /// Hides a failure from a caller who may not read its target: it would reveal whether the row exists.
-fn hide_if_unreadable(fault: TxnFault, target: &Target<'_>, may: &dyn Authorizer) -> Result<Vec<TxnRow>, TxnFault> {
+fn hide_if_unreadable(
+    fault: TxnFault,
+    target: &Target<'_>,
+    permissions: &dyn Authorizer,
+) -> Result<Vec<TxnRow>, TxnFault> {
     let readable = match target {
-        Target::Key(key) => may.key_read(key),
-        Target::OnNode(node) => may.node_read(node),
+        Target::Key(key) => permissions.key_read(key),
+        Target::OnNode(node) => permissions.node_read(node),
         Target::Tree(_) | Target::Nodes => true,
     };
     if readable { Err(fault) } else { Ok(Vec::new()) }

@@ -68,10 +68,10 @@ impl PartHistory {
     }
 
     /// Moves on to a later state of the same log. `None` if the history must start again.
-    pub fn advance(mut self, whole: &Store, may: &dyn Authorizer) -> Option<Self> {
+    pub fn advance(mut self, whole: &Store, permissions: &dyn Authorizer) -> Option<Self> {
         let mut nodes = whole.changed_nodes(&self.nodes).filter(|_| basis(whole, &self.scope) == self.basis)?;
         self.nodes = whole.node_versions();
-        let rows = whole.part_on(&self.scope, &nodes).seen_by(may);
+        let rows = whole.part_on(&self.scope, &nodes).seen_by(permissions);
         let mut id = self.versions.back()?.id;
         nodes.retain(|node| {
             let new = digest(&rows, node);
@@ -102,14 +102,14 @@ impl PartHistory {
 
     /// The delta from `version` to `whole`, which must be the store of the last [`Self::advance`]. `None` if the
     /// version is unknown.
-    pub fn delta(&self, version: u64, whole: &Store, may: &dyn Authorizer) -> Option<Delta> {
+    pub fn delta(&self, version: u64, whole: &Store, permissions: &dyn Authorizer) -> Option<Delta> {
         let at = self.versions.iter().rposition(|known| known.id == version || known.fingerprint == Some(version))?;
         let later = self.versions.range(at + 1..);
         let version = later.clone().next_back().map_or(version, |newest| newest.id);
         let nodes: BTreeSet<&Arc<str>> = later.flat_map(|later| &later.nodes).collect();
         let nodes: Vec<Arc<str>> = nodes.into_iter().cloned().collect();
         let unfiltered = whole.part_on(&self.scope, &nodes);
-        let mut rows = unfiltered.seen_by(may).with_virtual_addresses(whole);
+        let mut rows = unfiltered.seen_by(permissions).with_virtual_addresses(whole);
         // The service's index also rises when an instance is only removed.
         rows.copy_name_indexes(&unfiltered);
         Some(Delta { version, nodes, rows })

@@ -30,19 +30,19 @@ pub(crate) async fn execute<H: Host>(
     deadline: Instant,
 ) -> Result<Filtered<Outcome>, Answer> {
     let filtered = |outcome| Ok(Filtered::outcome(outcome, &caller.may));
-    let is_writer = match authorize(&host.view().store, &command, caller, grant) {
-        Ok(is_writer) => is_writer,
+    let uses_write_permission = match authorize(&host.view().store, &command, caller, grant) {
+        Ok(uses_write_permission) => uses_write_permission,
         Err(refusal) => return filtered(refusal),
     };
     // Anyone could fill the log with commands that need no write permission, such as destroying an unknown session.
     // Those that change nothing are therefore answered without a log entry.
-    if !is_writer {
+    if !uses_write_permission {
         let view =
             consistent_view(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
         if let Err(refusal) = authorize(&view.store, &command, caller, grant) {
             return filtered(refusal);
         }
-        if let Some(outcome) = no_op(&view.store, &command) {
+        if let Some(outcome) = outcome_if_no_op(&view.store, &command) {
             return filtered(outcome);
         }
     }
@@ -63,7 +63,7 @@ fn authorize(store: &Store, command: &Command, caller: &Caller, grant: Grant) ->
 }
 
 /// The outcome of a command that would change nothing.
-fn no_op(store: &Store, command: &Command) -> Option<Outcome> {
+fn outcome_if_no_op(store: &Store, command: &Command) -> Option<Outcome> {
     // The leader refuses a command above the feature level before it enters the log.
     if command.level() > store.feature_level() {
         return None;

@@ -36,7 +36,7 @@ pub async fn submit<H: Host>(
     let until = host.now() + CALL_TIMEOUT;
     let has_failed = AtomicBool::new(false);
     let attempt = async || {
-        let attempt = propose(host, &command, submitter, 0, until).await;
+        let attempt = submit_once(host, &command, submitter, 0, until).await;
         if !matches!(attempt, Attempt::Done(_)) && !has_failed.swap(true, Ordering::Relaxed) {
             on_retry();
         }
@@ -55,14 +55,15 @@ pub(crate) async fn submit_for_client<H: Host>(
     submitter: Submitter<'_>,
 ) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    let outcome = with_retries(host, 0, Operation::Repeatable, || propose(host, command, submitter, 0, until)).await?;
+    let outcome =
+        with_retries(host, 0, Operation::Repeatable, || submit_once(host, command, submitter, 0, until)).await?;
     Ok(outcome.map(Filtered::into_inner))
 }
 
 /// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
 pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
     let Submission { command, hops, budget_ms, token } = submission;
-    match propose(host, &command, Submitter::Token(&token), hops, deadline(host, budget_ms)).await {
+    match submit_once(host, &command, Submitter::Token(&token), hops, deadline(host, budget_ms)).await {
         Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
         Attempt::Unserved(reason) => Submitted::Unserved(reason),
         Attempt::Lost => Submitted::Unknown,
@@ -70,7 +71,7 @@ pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Subm
 }
 
 /// One attempt at a command: here, if this server leads, else at the leader.
-async fn propose<H: Host>(
+async fn submit_once<H: Host>(
     host: &H,
     command: &Command,
     submitter: Submitter<'_>,
@@ -79,7 +80,7 @@ async fn propose<H: Host>(
 ) -> Attempt<Filtered<Outcome>> {
     let servers = match forwarding_targets(host, place_write(&host.view()), hops) {
         Ok(Some(servers)) => servers,
-        Ok(None) => return propose_here(host, command, submitter, deadline).await,
+        Ok(None) => return execute_here(host, command, submitter, deadline).await,
         Err(reason) => return Attempt::Unserved(reason),
     };
     let token = match submitter {
@@ -88,11 +89,11 @@ async fn propose<H: Host>(
     };
     let budget_ms = budget_ms(host, deadline);
     let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
-    let attempts = try_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
+    let attempts = try_each(servers, Operation::Repeatable, |server| forward_to(host, &submission, server));
     attempts.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
 }
 
-async fn propose_here<H: Host>(
+async fn execute_here<H: Host>(
     host: &H,
     command: &Command,
     submitter: Submitter<'_>,
@@ -114,7 +115,7 @@ async fn propose_here<H: Host>(
     }
 }
 
-async fn propose_at<H: Host>(
+async fn forward_to<H: Host>(
     host: &H,
     submission: &Submission,
     server: SocketAddr,

@@ -56,7 +56,7 @@ pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         (_, Some("finish"), Some((_, Phase::Holding | Phase::Importing | Phase::Finished(_))))
         | (Method::Delete, _, Some((_, Phase::Stopped | Phase::Closed))) => return Attempt::Done(Reply::empty(200)),
         (.., Some((_, Phase::Holding | Phase::Importing))) => Err(BridgeError::Finishing),
-        (Method::Put, Some("bridge"), _) => match bridge::connection(request.call) {
+        (Method::Put, Some("bridge"), _) => match bridge::parse_connection(request.call) {
             Ok(connection) => start(host, &view.store, connection).await,
             Err(refusal) => return Attempt::Done(refusal),
         },

@@ -221,7 +221,7 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         }
         // Boxed, so that this rare case does not make every waiting query larger.
         Plan::Act(action) => Box::pin(act(host, vec![action], &caller, request)).await,
-        Plan::Acts(acts) => Box::pin(act(host, acts, &caller, request)).await,
+        Plan::Acts(actions) => Box::pin(act(host, actions, &caller, request)).await,
         Plan::Composite(plan) => {
             // A waiting query must not keep an old catalog in memory.
             drop(view);

@@ -21,15 +21,16 @@ const DISK_HOLD: Duration = Duration::from_secs(3);
 /// Authorizes all actions, then has the agent perform them in order until one fails.
 pub(super) async fn act<H: Host>(
     host: &H,
-    acts: Vec<AgentAction>,
+    actions: Vec<AgentAction>,
     caller: &Caller,
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
-    if let Err(refusal) = acts.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission)) {
+    if let Err(refusal) = actions.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission))
+    {
         return Attempt::Done(refusal);
     }
     let mut result = Attempt::Done(Reply::empty(200));
-    for act in acts {
+    for act in actions {
         result = action_response(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), request.call);
         if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
             break;
@@ -90,7 +91,7 @@ pub(super) async fn write<H: Host>(
     // Boxed, so that it does not make every waiting query larger.
     let answer = match Box::pin(execute(host, command, caller, grant, request.deadline)).await {
         Ok(outcome) => {
-            return Attempt::Done(http::mesh::support::warn(
+            return Attempt::Done(http::mesh::support::with_warnings(
                 entry.as_deref(),
                 write_response(host, &outcome, response_kind, pretty),
             ));

@@ -116,7 +116,7 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
     let mut retry = RetryState::new(hops, operation, host.now() + host.hold());
     loop {
         // Read before the attempt, so that a change of leadership during it ends the backoff after it.
-        let seen = host.leadership();
+        let leadership = host.leadership();
         let begun = blocks_until.and_then(|until| {
             let now = host.now();
             (now < until).then_some(now)
@@ -132,7 +132,7 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
             Decision::Done(response) => return Ok(Some(response)),
             Decision::Unknown => return Ok(None),
             Decision::GiveUp(reason) => return Err(reason),
-            Decision::Retry(backoff) => host.pause(backoff, seen).await,
+            Decision::Retry(backoff) => host.pause(backoff, leadership).await,
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
     Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Bridge)) } else { Plan::Leader })
 }
 
-pub(crate) fn connection(call: &Call) -> Result<Connection, Reply> {
+pub(crate) fn parse_connection(call: &Call) -> Result<Connection, Reply> {
     lictor_base::json::Object::decode(&super::parse_body::<Connection>(call)?).map_err(super::decode_error)
 }
 

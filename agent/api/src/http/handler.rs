@@ -36,8 +36,8 @@ impl<'a> Context<'a> {
 
     /// Fails with 403 unless the caller has this permission.
     pub(super) fn require(&self, access: Access, resource: Resource, name: &str) -> Result<(), Reply> {
-        let asked = self.speaker.may.ask(access, resource, name);
-        asked.map_err(|right| acl::denied(self.speaker, &right, Permission::Filtered))
+        let permitted = self.speaker.may.ask(access, resource, name);
+        permitted.map_err(|right| acl::denied(self.speaker, &right, Permission::Filtered))
     }
 
     /// Adds the header that says that ACLs hid some rows, if they did and the caller may know it.

@@ -113,16 +113,16 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 }
 
 /// The operations that are denied, or else those that fail in a dry run, so that the client gets all errors at once.
-fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Caller) -> Vec<TxnFailure> {
+fn failures(store: &Store, mut ops: Vec<TxnOp>, caller: &Caller) -> Vec<TxnFailure> {
     for op in &mut ops {
-        if matches!(op, TxnOp::Look(look) if !may_fail(look, &speaker.may)) {
+        if matches!(op, TxnOp::Look(look) if !may_fail(look, &caller.may)) {
             *op = TxnOp::Look(TxnLook::KeyOrEmpty(String::new()));
         }
     }
     let command = Command::Txn(Txn { fence: None, ops });
-    let outcome = match command.permit(store, &speaker.may) {
+    let outcome = match command.permit(store, &caller.may) {
         Ok(()) => store.dry_run(command).outcome,
-        Err(denied) => acl::denied_outcome(denied, speaker),
+        Err(denied) => acl::denied_outcome(denied, caller),
     };
     if let Outcome::Txn(Err(failures)) = outcome { failures } else { Vec::new() }
 }
@@ -130,10 +130,10 @@ fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Caller) -> Vec<TxnFail
 /// Whether a read can fail for this caller. That a row is missing is reported only to those who would see it.
 ///
 /// Unlike in a query, checks stay so that they can be denied, and reads that cannot fail are not evaluated.
-fn may_fail(look: &TxnLook, may: &dyn Authorizer) -> bool {
+fn may_fail(look: &TxnLook, permissions: &dyn Authorizer) -> bool {
     match look {
-        TxnLook::Key(key) => may.key_read(key),
-        TxnLook::Node(_, node) | TxnLook::Service(node, _) | TxnLook::Check(node, _) => may.node_read(node),
+        TxnLook::Key(key) => permissions.key_read(key),
+        TxnLook::Node(_, node) | TxnLook::Service(node, _) | TxnLook::Check(node, _) => permissions.node_read(node),
         TxnLook::KeyIndex(..) | TxnLook::KeyHolder(..) | TxnLook::NoKey(_) => true,
         TxnLook::KeyOrEmpty(_) | TxnLook::Tree(_) => false,
     }

@@ -40,8 +40,8 @@ impl<'a> ReadResult<'a> {
             }
             Subject::Events { name } => {
                 let named = local.events.iter().filter(|event| name.is_empty() || event.announcement.name == *name);
-                let seen = named.filter(|event| permissions.shows(Resource::Event, &event.announcement.name));
-                let result: Vec<&UserEvent> = seen.map(|event| &**event).collect();
+                let visible = named.filter(|event| permissions.shows(Resource::Event, &event.announcement.name));
+                let result: Vec<&UserEvent> = visible.map(|event| &**event).collect();
                 (Index(result.last().map_or(1, |last| last.index())), Self::Events(result))
             }
             Subject::Service { id } => {

@@ -62,10 +62,10 @@ impl Group {
         }
         self.evaluated = index;
         self.content_hash = content_hash;
-        let seen = self.changed.unwrap_or(index);
-        let mut woken: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
+        let last_change = self.changed.unwrap_or(index);
+        let mut woken: Vec<WaitId> = self.members.range(..(last_change, 0)).map(|&(_, id)| id).collect();
         if !key.0.index_rises() {
-            woken.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
+            woken.extend(self.members.range((last_change, WaitId::MAX)..).map(|&(_, id)| id));
         }
         woken
     }

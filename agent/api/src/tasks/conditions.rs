@@ -11,7 +11,7 @@ use crate::call::AgentAction;
 use crate::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use crate::forward::{self, status};
 use crate::host::{Host, sleep};
-use crate::http::mesh::support::missing_extensions;
+use crate::http::mesh::support::unsupported_extensions;
 use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
 use crate::rpc::Failed;
@@ -135,7 +135,7 @@ fn denying_extensions(view: &View) -> Option<Condition> {
     let entries = view.leading.then(|| view.store.config_entries())?;
     let rows = entries.of_kind(Kind::ProxyDefaults).chain(entries.of_kind(Kind::ServiceDefaults));
     let found = rows.filter_map(|row| {
-        let (name, _) = missing_extensions(&row.entry).find(|(_, denies)| *denies)?;
+        let (name, _) = unsupported_extensions(&row.entry).find(|(_, denies)| *denies)?;
         Some(format!("the {} {:?} has the extension {name}", row.entry.kind(), row.entry.name()))
     });
     let detail = Vec::from_iter(found).join("; ");

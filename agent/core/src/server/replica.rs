@@ -90,20 +90,20 @@ pub struct Replica {
     /// The state at the index to which the engine is compacting.
     compacting: Option<(Index, Store)>,
     /// The state of the last compaction or installation, sent to peers that lag.
-    saved: Option<(Index, Store)>,
+    snapshot_state: Option<(Index, Store)>,
     /// Proposed writes by their index, each with the id of its entry.
     writes: BTreeMap<Index, (Ticket, u64)>,
-    next_write: u64,
+    next_entry_id: u64,
     admission: Admission,
     reads: Reads,
     clock: Option<LogClock>,
     /// What is published, and what has changed since.
     view: View,
     touched: BTreeSet<Watch>,
-    replaced: bool,
+    store_replaced: bool,
     /// A node was added, changed or removed since the leader's last pass.
     nodes_changed: bool,
-    dirty: bool,
+    needs_publish: bool,
     answers: Vec<(Ticket, Answer)>,
     peers: BTreeMap<Uuid, Peer>,
     next_tick: Instant,
@@ -116,7 +116,7 @@ pub struct Replica {
     notices: Notices<Envelope>,
     failover: Failover,
     sampler: Sampler,
-    diverging: Option<DivergenceError>,
+    divergence: Option<DivergenceError>,
 }
 
 impl Replica {
@@ -129,20 +129,20 @@ impl Replica {
             engine,
             lease,
             // The snapshot's own index: that of the store is the index of its last command, and may be lower.
-            saved: Some((status.applied, store.clone())),
+            snapshot_state: Some((status.applied, store.clone())),
             view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
             received_states: BTreeMap::new(),
             compacting: None,
             writes: BTreeMap::new(),
-            next_write: rng.number(),
+            next_entry_id: rng.number(),
             admission: Admission::default(),
             reads: Reads { next_request_id: rng.number() >> 1, ..Reads::default() },
             clock: None,
             touched: BTreeSet::new(),
-            replaced: true,
+            store_replaced: true,
             nodes_changed: false,
-            dirty: true,
+            needs_publish: true,
             answers: Vec::new(),
             peers: BTreeMap::new(),
             next_tick: now + TICK,
@@ -155,7 +155,7 @@ impl Replica {
             notices: Notices::new(),
             failover: Failover::default(),
             sampler: Sampler::default(),
-            diverging: None,
+            divergence: None,
         }
     }
 
@@ -214,7 +214,7 @@ impl Replica {
     pub fn peers(&mut self, peers: BTreeMap<Uuid, Peer>) {
         if self.peers != peers {
             self.peers = peers;
-            self.dirty = true;
+            self.needs_publish = true;
         }
     }
 
@@ -237,7 +237,7 @@ impl Replica {
         match self.engine.step(from, envelope) {
             Ok(()) => {}
             Err(Refused::Forgotten { last, told }) if self.status.members.is_voter(from) => {
-                self.diverging = Some(DivergenceError::Forgotten { last, told });
+                self.divergence = Some(DivergenceError::Forgotten { last, told });
             }
             Err(refused) => tracing::debug!("refused a message from {from}: {refused}"),
         }
@@ -245,7 +245,7 @@ impl Replica {
 
     /// If the last message revealed lost entries, returns that error and the epoch, for the caller to repair the log.
     pub(super) fn take_loss(&mut self) -> Option<(DivergenceError, u64)> {
-        Some((self.diverging.take()?, self.engine.status().epoch))
+        Some((self.divergence.take()?, self.engine.status().epoch))
     }
 
     /// See [`Engine::fingerprint`]; `None` unless the entry is committed.
@@ -277,7 +277,7 @@ impl Replica {
 
     /// Everything up to this batch is on the disk.
     pub fn stored(&mut self, batch: u64, effects: &mut Vec<Effect>) {
-        self.dirty |= self.disk.has_failed();
+        self.needs_publish |= self.disk.has_failed();
         self.disk.complete(batch);
         let envelopes = self.engine.stored(Batch(batch));
         self.send(envelopes, effects);
@@ -299,8 +299,8 @@ impl Replica {
             return Err(Unserved::Busy);
         }
         let Some(time_ms) = self.log_time(now) else { return Err(Unserved::NoLeader) };
-        let id = self.next_write;
-        self.next_write = id.wrapping_add(1);
+        let id = self.next_entry_id;
+        self.next_entry_id = id.wrapping_add(1);
         let entry = Entry { time_ms, id, command };
         match self.engine.propose(entry.encode()) {
             Ok(index) => Ok((index, id)),
@@ -368,7 +368,7 @@ impl Replica {
         self.engine.transfer(to)?;
         self.status = self.engine.status();
         self.view.lease_until = self.lease.until(&self.status);
-        self.dirty = true;
+        self.needs_publish = true;
         self.publish(now, effects);
         Ok(())
     }
@@ -387,7 +387,7 @@ impl Replica {
         self.status = self.engine.status();
         if self.ticks.is_multiple_of(READ_INDEX_TICKS) {
             // The view shows how long ago the leader was heard.
-            self.dirty = true;
+            self.needs_publish = true;
             self.reads.requeue(self.ticks.saturating_sub(READ_INDEX_TIMEOUT_TICKS));
             if self.status.leading || !self.reads.queued.is_empty() {
                 self.request_read_index(now);
@@ -414,8 +414,8 @@ impl Replica {
     /// # Errors
     /// [`DivergenceError`]; the server must stop.
     pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
-        if let Some(diverging) = self.diverging.take() {
-            return Err(diverging);
+        if let Some(divergence) = self.divergence.take() {
+            return Err(divergence);
         }
         self.fail_over(now, effects);
         loop {
@@ -431,7 +431,7 @@ impl Replica {
             effects.push(Effect::Envelope { to, address: self.address(to), envelope, state: None });
         }
         let due = self.deferred.take_due();
-        self.submit(due, effects);
+        self.write_to_disk(due, effects);
         self.received_states.clear();
         self.update_view(now);
         self.fail_pending_writes(now);
@@ -473,7 +473,7 @@ impl Replica {
                 _ => continue,
             };
             let store = found.ok_or(DivergenceError::NoState(snapshot.index))?;
-            let before = self.saved.replace((snapshot.index, store.clone()));
+            let before = self.snapshot_state.replace((snapshot.index, store.clone()));
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
         }
@@ -486,15 +486,15 @@ impl Replica {
         if !(empty && self.disk.is_blocked()) {
             let job = Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state };
             let urgent = self.deferred.add(job, ready.then > 0);
-            self.submit(urgent, effects);
+            self.write_to_disk(urgent, effects);
         }
-        let mut upto = None;
+        let mut last_applied = None;
         for committed in ready.apply {
-            upto = Some(committed.index());
+            last_applied = Some(committed.index());
             self.apply(committed)?;
         }
-        if let Some(upto) = upto {
-            self.engine.applied(upto);
+        if let Some(last_applied) = last_applied {
+            self.engine.applied(last_applied);
         }
         for (request_id, index) in ready.reads {
             self.complete_read_index(request_id, index);
@@ -502,7 +502,7 @@ impl Replica {
         Ok(())
     }
 
-    fn submit(&mut self, job: Option<Job>, effects: &mut Vec<Effect>) {
+    fn write_to_disk(&mut self, job: Option<Job>, effects: &mut Vec<Effect>) {
         if let Some(job) = job {
             self.disk.submit(job.batch);
             effects.push(Effect::Store(job));
@@ -519,7 +519,7 @@ impl Replica {
                 self.notices.supersede(to);
             }
             let needed = envelope.needs_state();
-            let saved = self.saved.as_ref().filter(|(saved, _)| Some(*saved) == needed);
+            let saved = self.snapshot_state.as_ref().filter(|(saved, _)| Some(*saved) == needed);
             let state = saved.map(|(_, store)| store.clone());
             if needed.is_some() && (state.is_none() || self.address(to).is_none()) {
                 // The engine waits for the result of every snapshot, and then sends a newer one.
@@ -533,18 +533,18 @@ impl Replica {
     /// The address of a log store, as gossip knows it: a server that is being added does not know the members yet, and
     /// a node whose directory was emptied must not get the messages of its former store.
     pub(super) fn address(&self, peer: EngineId) -> Option<SocketAddr> {
-        self.peers.values().find(|found| found.engine == Some(peer)).map(|found| found.rpc)
+        self.peers.values().find(|known| known.engine == Some(peer)).map(|known| known.rpc)
     }
 
     fn apply(&mut self, committed: Committed) -> Result<(), DivergenceError> {
-        self.dirty = true;
+        self.needs_publish = true;
         match committed {
             Committed::Command { index, command } => {
                 let entry = Entry::decode(&command).map_err(|cause| DivergenceError::Unreadable { index, cause })?;
                 self.sampler.before_entry(entry.time_ms, &self.store);
                 let applied = self.store.apply(index, &entry);
                 self.nodes_changed |= applied.touched.all || applied.touched.watches.contains(&Watch::Nodes);
-                self.replaced |= applied.touched.all;
+                self.store_replaced |= applied.touched.all;
                 self.touched.extend(applied.touched.watches);
                 self.answer_write(index, Some((entry.id, applied.outcome)));
             }
@@ -554,12 +554,12 @@ impl Replica {
             }
             Committed::Nothing { index } => self.answer_write(index, None),
             Committed::Snapshot(snapshot) => {
-                let saved = self.saved.as_ref().filter(|(index, _)| *index == snapshot.index);
+                let saved = self.snapshot_state.as_ref().filter(|(index, _)| *index == snapshot.index);
                 self.store = saved.ok_or(DivergenceError::NoState(snapshot.index))?.1.clone();
-                self.replaced = true;
+                self.store_replaced = true;
                 self.nodes_changed = true;
-                let passed = self.writes.split_off(&Index(snapshot.index.0 + 1));
-                let lost = std::mem::replace(&mut self.writes, passed);
+                let later = self.writes.split_off(&Index(snapshot.index.0 + 1));
+                let lost = std::mem::replace(&mut self.writes, later);
                 self.answers.extend(lost.into_values().map(|(ticket, _)| (ticket, Answer::Unknown)));
             }
         }
@@ -567,10 +567,10 @@ impl Replica {
     }
 
     /// Another entry at a proposal's index means that the proposal is surely lost.
-    fn answer_write(&mut self, index: Index, found: Option<(u64, Outcome)>) {
+    fn answer_write(&mut self, index: Index, applied: Option<(u64, Outcome)>) {
         let Some((ticket, id)) = self.writes.remove(&index) else { return };
-        let answer = match found {
-            Some((found, outcome)) if found == id => Answer::Applied(outcome),
+        let answer = match applied {
+            Some((applied_id, outcome)) if applied_id == id => Answer::Applied(outcome),
             _ => Answer::Unserved(Unserved::NoLeader),
         };
         self.answers.push((ticket, answer));
@@ -603,7 +603,7 @@ impl Replica {
         let behind = !self.catch_up.done;
         if let Some(complete) = self.catch_up.observe(&self.status) {
             self.view.heard = self.view.heard.max(complete);
-            self.dirty |= behind;
+            self.needs_publish |= behind;
         }
         let caught_up = self.view.caught_up || self.settled() || self.catch_up.done;
         let lease_until = self.lease.until(&self.status);
@@ -617,7 +617,7 @@ impl Replica {
         });
         let view = &mut self.view;
         let leading = self.status.leading && self.status.settled;
-        self.dirty |= (caught_up, leading, self.status.epoch) != (view.caught_up, view.leading, view.epoch)
+        self.needs_publish |= (caught_up, leading, self.status.epoch) != (view.caught_up, view.leading, view.epoch)
             || lease_until != view.lease_until
             || leader != view.leader;
         if leading && !view.leading {
@@ -639,13 +639,13 @@ impl Replica {
     }
 
     fn publish(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        if !std::mem::take(&mut self.dirty) {
+        if !std::mem::take(&mut self.needs_publish) {
             return;
         }
         self.view.store = self.store.clone();
         self.view.servers = self.server_states(now);
         let touched = Touched {
-            all: std::mem::take(&mut self.replaced),
+            all: std::mem::take(&mut self.store_replaced),
             watches: std::mem::take(&mut self.touched).into_iter().collect(),
         };
         effects.push(Effect::Publish { view: Arc::new(self.view.clone()), touched });

@@ -22,7 +22,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Interval between two reports to each peer.
-const INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A peer whose last report is older counts as absent.
 const ABSENT_AFTER: Duration = Duration::from_secs(3);
 /// How long a diverged server keeps running, so that its disk and its peers learn of it.
@@ -41,15 +41,15 @@ struct PeerState {
 }
 
 pub(super) struct Verifier {
-    me: EngineId,
+    own_id: EngineId,
     nonce: u64,
     integrity: Integrity,
     /// Present while the log is unconfirmed.
     loss: Option<Loss>,
-    led: Option<u64>,
+    last_led_epoch: Option<u64>,
     peers: BTreeMap<EngineId, PeerState>,
     /// Voters whose log is gone, so that waiting for them saves nothing.
-    replaced: Vec<EngineId>,
+    replaced_voters: Vec<EngineId>,
     digest: Option<Digest>,
     schedule: Schedule,
     next_report: Instant,
@@ -57,15 +57,15 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub(super) fn new(me: EngineId, nonce: u64) -> Self {
+    pub(super) fn new(own_id: EngineId, nonce: u64) -> Self {
         Self {
-            me,
+            own_id,
             nonce,
             integrity: Integrity::Intact,
             loss: None,
-            led: None,
+            last_led_epoch: None,
             peers: BTreeMap::new(),
-            replaced: Vec::new(),
+            replaced_voters: Vec::new(),
             digest: None,
             schedule: Schedule::default(),
             next_report: Instant::default(),
@@ -83,14 +83,18 @@ impl Verifier {
         self.loss = integrity.is_unconfirmed().then(|| Loss::new(epoch, now));
         if self.loss.is_some() {
             self.nonce = self.nonce.wrapping_add(1);
-            self.led = None;
+            self.last_led_epoch = None;
         }
         self.report_now();
     }
 
     /// The integrity of this server's log, or the last one that a peer reported.
     pub(super) fn integrity_of(&self, server: EngineId) -> Option<Integrity> {
-        if server == self.me { Some(self.integrity) } else { self.peers.get(&server).map(|peer| peer.report.integrity) }
+        if server == self.own_id {
+            Some(self.integrity)
+        } else {
+            self.peers.get(&server).map(|peer| peer.report.integrity)
+        }
     }
 
     pub(super) const fn report_now(&mut self) {
@@ -98,18 +102,18 @@ impl Verifier {
     }
 
     /// Whether a message may reach the engine.
-    pub(super) fn admits(&self, from: EngineId, envelope: &Envelope, status: &Status) -> bool {
+    pub(super) fn accepts_message(&self, from: EngineId, envelope: &Envelope, status: &Status) -> bool {
         !self.conflicts_with(from) && (!envelope.is_election() || self.may_elect_with(from, status))
     }
 
     pub(super) fn receive(&mut self, report: ReplicaReport, replica: &mut Replica, now: Instant) {
         let from = report.from;
         let earlier = self.peers.remove(&from).filter(|peer| peer.report.nonce == report.nonce);
-        if from == self.me || self.peers.len() >= PEERS_MAX {
+        if from == self.own_id || self.peers.len() >= PEERS_MAX {
             return;
         }
         if replica.status().leader == Some(from) {
-            self.schedule.follow(report.digest_time_ms, replica, now);
+            self.schedule.request_digest(report.digest_time_ms, replica, now);
         }
         let known = earlier.as_ref().and_then(|peer| peer.conflict);
         let conflict = known.or_else(|| self.find_conflict(&report, replica));
@@ -122,14 +126,14 @@ impl Verifier {
     }
 
     /// A peer that has reported lately, and knew of this server's present state then.
-    fn present(&self, peer: EngineId, now: Instant) -> Option<&PeerState> {
+    fn present_peer(&self, peer: EngineId, now: Instant) -> Option<&PeerState> {
         let is_current =
             |peer: &&PeerState| peer.report.echo == Some(self.nonce) && now.since(peer.received) < ABSENT_AFTER;
         self.peers.get(&peer).filter(is_current)
     }
 
     fn is_absent(&self, voter: EngineId, now: Instant) -> bool {
-        voter != self.me && self.present(voter, now).is_none() && !self.replaced.contains(&voter)
+        voter != self.own_id && self.present_peer(voter, now).is_none() && !self.replaced_voters.contains(&voter)
     }
 
     /// The other voters that do not report.
@@ -147,11 +151,11 @@ impl Verifier {
     ) -> Result<(), DivergenceError> {
         self.confirm(replica.status(), replica.has_caught_up(), now)?;
         if replica.status().leading {
-            self.led = Some(replica.status().epoch);
+            self.last_led_epoch = Some(replica.status().epoch);
         }
         effects.extend(replica.take_sample(now).map(Effect::Digest));
         if now >= self.next_report {
-            self.replaced = replica.replaced_voters();
+            self.replaced_voters = replica.replaced_voters();
             let status = replica.status();
             self.peers.retain(|id, peer| status.members.node(*id).is_some() || now.since(peer.received) < ABSENT_AFTER);
             if self.exit_at.is_none() && self.is_outvoted(status, now) {
@@ -160,7 +164,7 @@ impl Verifier {
             }
             self.schedule_digest(replica, now);
             self.send_reports(cluster, replica, effects);
-            self.next_report = now + INTERVAL;
+            self.next_report = now + REPORT_INTERVAL;
         }
         if self.exit_at.is_some_and(|at| now >= at) { Err(DivergenceError::Outvoted) } else { Ok(()) }
     }
@@ -169,20 +173,20 @@ impl Verifier {
         let status = replica.status();
         let report = ReplicaReport {
             cluster,
-            from: self.me,
+            from: self.own_id,
             nonce: self.nonce,
             echo: None,
             integrity: self.integrity,
             end: status.end,
             voters: voters(status).collect(),
-            led: self.led,
+            led: self.last_led_epoch,
             leader: status.leader.filter(|_| status.settled),
             committed: replica.fingerprint(status.committed).map(|fingerprint| (status.committed, fingerprint)),
             conflict: None,
             digest_time_ms: self.schedule.time_ms.filter(|_| status.leading),
             digest: self.digest,
         };
-        let members = status.members.all().map(|member| member.engine).filter(|id| *id != self.me);
+        let members = status.members.all().map(|member| member.engine).filter(|id| *id != self.own_id);
         let others = self.peers.keys().copied().filter(|id| status.members.node(*id).is_none());
         for to in members.chain(others) {
             let Some(address) = replica.address(to) else { continue };

@@ -37,7 +37,7 @@ impl HttpCheck {
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {
-        let Outcome::Answered { code, reason, body } = outcome else { return Verdict::unexpected(outcome) };
+        let Outcome::Answered { code, reason, body } = outcome else { return Verdict::failure(outcome) };
         let status = match code {
             200..=299 => Status::Passing,
             429 => Status::Warning,

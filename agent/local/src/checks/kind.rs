@@ -82,7 +82,7 @@ impl Kind {
         let method = text("Method")?;
         let body = text("Body")?;
         let shell = text("Shell")?;
-        let header = header(object)?;
+        let header = parse_header(object)?;
         let disable_redirects = object.boolean("DisableRedirects")?;
         let tcp_tls = object.boolean("TCPUseTLS")?;
         let grpc_tls = object.boolean("GRPCUseTLS")?;
@@ -112,7 +112,7 @@ impl Kind {
     }
 
     /// Adds `expect`, unless it is empty, and validates the protocol of a TCP check.
-    pub(super) fn expecting(self, pattern: String) -> Result<Self, InvalidProtocol> {
+    pub(super) fn with_expect(self, pattern: String) -> Result<Self, InvalidProtocol> {
         let can_expect = match &self {
             Self::Tcp(check) => Database::parse(&check.address)?.is_none(),
             other => matches!(other, Self::Http(_)),
@@ -146,10 +146,10 @@ impl Kind {
     }
 
     /// Why a check of this kind can never pass.
-    pub(super) fn doubt(&self) -> Option<&'static str> {
+    pub(super) fn definition_problem(&self) -> Option<&'static str> {
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
-            Self::Expect { check, .. } => return check.doubt(),
+            Self::Expect { check, .. } => return check.definition_problem(),
             Self::Tcp(check) if matches!(Database::parse(&check.address), Ok(Some(_))) => return None,
             Self::Tcp(check) => (None, Some(&*check.address)),
             Self::Udp(check) => (None, Some(&*check.address)),
@@ -236,15 +236,15 @@ impl Kind {
                 }
                 other => ScriptCheck::judge(other, timeout),
             }),
-            Self::Grpc { target, .. } => Some(connected(outcome, || format!("gRPC check {target}: success"))),
-            Self::H2ping { .. } => Some(connected(outcome, || "HTTP2 ping was successful".to_owned())),
+            Self::Grpc { target, .. } => Some(judge_connection(outcome, || format!("gRPC check {target}: success"))),
+            Self::H2ping { .. } => Some(judge_connection(outcome, || "HTTP2 ping was successful".to_owned())),
             Self::Alias { .. } => Some(match outcome {
                 Outcome::Followed { status, output } => {
                     Verdict { certain: true, ..Verdict::of(*status, output.clone()) }
                 }
-                other => Verdict::unexpected(other),
+                other => Verdict::failure(other),
             }),
-            Self::Ttl(_) => Some(Verdict::unexpected(outcome)),
+            Self::Ttl(_) => Some(Verdict::failure(outcome)),
         }
     }
 }
@@ -254,12 +254,12 @@ pub(super) fn grpc_target(target: &str) -> (&str, &str) {
     target.split_once('/').filter(|_| !target.starts_with(UNIX)).unwrap_or((target, ""))
 }
 
-fn connected(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
-    if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::unexpected(outcome) }
+fn judge_connection(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
+    if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::failure(outcome) }
 }
 
 /// `Header`: a map of lists; a single string is read as a list of one.
-fn header(object: &Object<'_>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
+fn parse_header(object: &Object<'_>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
     let Some(fields) = object.object("Header")? else { return Ok(BTreeMap::new()) };
     let one = |(name, value): (&str, &Value)| {
         let values = match value {

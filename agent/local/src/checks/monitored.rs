@@ -31,7 +31,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     } else {
         Kind::Udp(UdpCheck { address: udp })
     };
-    kind.expecting(text("Expect"))
+    kind.with_expect(text("Expect"))
 }
 
 /// Without thresholds. The error is why monitors do not run it.

@@ -121,7 +121,7 @@ impl Verdict {
     }
 
     /// An outcome that this kind of probe cannot have: shown in the output, but always critical.
-    pub(super) fn unexpected(outcome: &Outcome) -> Self {
+    pub(super) fn failure(outcome: &Outcome) -> Self {
         let output = match outcome {
             Outcome::Failed(cause) => cause.clone(),
             other => format!("unexpected outcome of this check: {other:?}"),

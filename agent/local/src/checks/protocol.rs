@@ -90,7 +90,7 @@ impl Database {
         let default_port = (host == authority.host()).then_some(if is_postgres { 5432 } else { 6379 });
         let port = authority.port_u16().or(default_port).filter(|_| !user.is_empty()).ok_or(InvalidProtocol::Url)?;
         let database = Some(uri.path().trim_start_matches('/')).filter(|name| !name.is_empty()).unwrap_or("postgres");
-        let request = if is_postgres { startup(user, database) } else { b"*1\r\n$4\r\nPING\r\n".to_vec() };
+        let request = if is_postgres { startup_message(user, database) } else { b"*1\r\n$4\r\nPING\r\n".to_vec() };
         Ok(Some(Self { address: format!("{}:{port}", authority.host()), is_postgres, needs_tls, request }))
     }
 
@@ -113,7 +113,7 @@ impl Database {
     }
 
     pub fn judge(&self, response: &[u8]) -> Progress {
-        if self.is_postgres { postgres(response) } else { redis(response) }
+        if self.is_postgres { judge_postgres(response) } else { judge_redis(response) }
     }
 }
 
@@ -138,13 +138,13 @@ pub(super) fn without_credentials(address: &str) -> String {
 }
 
 /// A `StartupMessage` of protocol 3.0.
-fn startup(user: &str, database: &str) -> Vec<u8> {
+fn startup_message(user: &str, database: &str) -> Vec<u8> {
     let fields = ["user", user, "database", database, "application_name", "lictor", ""];
     let body: Vec<u8> = fields.into_iter().flat_map(|field| percent_decode_str(field).chain([0])).collect();
     [&(body.len() as u32 + 8).to_be_bytes()[..], &[0, 3, 0, 0], &body].concat()
 }
 
-fn postgres(mut response: &[u8]) -> Progress {
+fn judge_postgres(mut response: &[u8]) -> Progress {
     loop {
         let (&[kind, length @ ..], rest) = response.split_first_chunk::<5>()?;
         let Some(length) = (u32::from_be_bytes(length) as usize).checked_sub(4).filter(|length| *length < RESPONSE_MAX)
@@ -173,7 +173,7 @@ fn postgres(mut response: &[u8]) -> Progress {
     Some(Err("the response is not PostgreSQL's".to_owned()))
 }
 
-fn redis(response: &[u8]) -> Progress {
+fn judge_redis(response: &[u8]) -> Progress {
     let line = &response[..response.iter().position(|byte| *byte == b'\n')?];
     Some(match line {
         _ if line.starts_with(b"+PONG") || line.starts_with(b"-NOAUTH") => Ok(()),
@@ -220,11 +220,11 @@ mod tests {
             (b"RFB 0".to_vec(), false),
             (b"R\0\0\0\0".to_vec(), false),
         ] {
-            assert_eq!(postgres(&response).unwrap().is_ok(), passes, "{response:?}");
-            assert!((0..response.len()).all(|cut| postgres(&response[..cut]).is_none()));
+            assert_eq!(judge_postgres(&response).unwrap().is_ok(), passes, "{response:?}");
+            assert!((0..response.len()).all(|cut| judge_postgres(&response[..cut]).is_none()));
         }
-        assert_eq!([redis(b"+PO"), redis(b"-NOAUTH no\r\n")], [None, Some(Ok(()))]);
-        assert!(redis(b"-LOADING\r\n").unwrap().unwrap_err().contains("LOADING"));
+        assert_eq!([judge_redis(b"+PO"), judge_redis(b"-NOAUTH no\r\n")], [None, Some(Ok(()))]);
+        assert!(judge_redis(b"-LOADING\r\n").unwrap().unwrap_err().contains("LOADING"));
     }
 
     #[test]

@@ -54,20 +54,20 @@ pub struct CheckResult {
 /// All checks that have a timer.
 #[derive(Debug, Default)]
 pub struct Checks {
-    runners: BTreeMap<Arc<str>, Runner>,
+    scheduled: BTreeMap<Arc<str>, ScheduledCheck>,
     pools: [Pool; 2],
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
-    running: BTreeMap<Run, Running>,
-    ttl: BTreeSet<(Instant, Arc<str>)>,
+    running: BTreeMap<Run, ActiveRun>,
+    ttl_deadlines: BTreeSet<(Instant, Arc<str>)>,
     /// The checks that have seen a certificate near its end, with the days that are left.
-    expiring: BTreeMap<Arc<str>, u64>,
-    runs: u64,
+    expiring_certificates: BTreeMap<Arc<str>, u64>,
+    last_run: u64,
     window_start: Instant,
     window_starts: u32,
 }
 
 #[derive(Debug)]
-struct Runner {
+struct ScheduledCheck {
     spec: Arc<CheckSpec>,
     thresholds: Thresholds,
     phase: Phase,
@@ -86,7 +86,7 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct Running {
+struct ActiveRun {
     key: Arc<str>,
     pool: usize,
 }
@@ -105,14 +105,20 @@ fn pool_of(kind: &Kind) -> usize {
 const POOL_LIMITS: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
 
 impl Checks {
-    /// Begins a check, replacing the one with the same key. `beat` replaces the TTL until the first update.
+    /// Begins a check, replacing the one with the same key. `first_ttl` replaces the TTL until the first update.
     /// Returns the run that must be cancelled.
-    pub fn begin(&mut self, now: Instant, key: &Arc<str>, spec: Arc<CheckSpec>, beat: Option<Duration>) -> Option<Run> {
+    pub fn begin(
+        &mut self,
+        now: Instant,
+        key: &Arc<str>,
+        spec: Arc<CheckSpec>,
+        first_ttl: Option<Duration>,
+    ) -> Option<Run> {
         let stop = self.end(key);
         let phase = match &spec.kind {
             Kind::Ttl(ttl) => {
-                let deadline = now + beat.unwrap_or(*ttl);
-                self.ttl.insert((deadline, Arc::clone(key)));
+                let deadline = now + first_ttl.unwrap_or(*ttl);
+                self.ttl_deadlines.insert((deadline, Arc::clone(key)));
                 Phase::AwaitingUpdate(deadline)
             }
             // It has no timer: its status follows that of others on this agent.
@@ -126,32 +132,32 @@ impl Checks {
         let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
         thresholds.start_from(spec.status.unwrap_or_default());
-        self.runners.insert(Arc::clone(key), Runner { spec, thresholds, phase });
+        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, thresholds, phase });
         stop
     }
 
     /// A check that has just begun has this status, whatever its definition says.
     pub(crate) fn start_from(&mut self, key: &str, status: Status) {
-        if let Some(runner) = self.runners.get_mut(key) {
-            runner.thresholds.start_from(status);
+        if let Some(check) = self.scheduled.get_mut(key) {
+            check.thresholds.start_from(status);
         }
     }
 
     /// A check that has just begun leaves this status only at a threshold.
     #[doc(hidden)]
     pub fn continue_from(&mut self, key: &str, status: Status) {
-        if let Some(runner) = self.runners.get_mut(key) {
-            runner.thresholds.continue_from(status);
+        if let Some(check) = self.scheduled.get_mut(key) {
+            check.thresholds.continue_from(status);
         }
     }
 
     /// Names the checked certificate that expires first, if that is soon.
     #[doc(hidden)]
     pub fn condition(&self) -> Option<Condition> {
-        let (key, days) = self.expiring.iter().min_by_key(|(_, days)| **days)?;
-        let id = &*self.runners.get(key)?.spec.id;
+        let (key, days) = self.expiring_certificates.iter().min_by_key(|(_, days)| **days)?;
+        let id = &*self.scheduled.get(key)?.spec.id;
         let expiry = if *days == 0 { "has expired".to_owned() } else { format!("expires within {days} d") };
-        let others = match self.expiring.len() - 1 {
+        let others = match self.expiring_certificates.len() - 1 {
             0 => String::new(),
             count => format!(" (and {count} more)"),
         };
@@ -163,22 +169,22 @@ impl Checks {
 
     /// Replaces the definition of a check by one of the same kind, and keeps its schedule.
     pub(crate) fn redirect(&mut self, key: &str, spec: Arc<CheckSpec>) {
-        if let Some(runner) = self.runners.get_mut(key) {
-            runner.spec = spec;
+        if let Some(check) = self.scheduled.get_mut(key) {
+            check.spec = spec;
         }
     }
 
     /// Ends a check. Returns the run that must be cancelled.
     pub fn end(&mut self, key: &str) -> Option<Run> {
-        let runner = self.runners.remove(key)?;
-        self.expiring.remove(key);
-        match runner.phase {
+        let check = self.scheduled.remove(key)?;
+        self.expiring_certificates.remove(key);
+        match check.phase {
             Phase::Due(at) => {
-                self.pools[pool_of(&runner.spec.kind)].due.remove(&(at, Arc::from(key)));
+                self.pools[pool_of(&check.spec.kind)].due.remove(&(at, Arc::from(key)));
                 None
             }
             Phase::AwaitingUpdate(at) => {
-                self.ttl.remove(&(at, Arc::from(key)));
+                self.ttl_deadlines.remove(&(at, Arc::from(key)));
                 None
             }
             Phase::Running(run) => Some(run),
@@ -188,37 +194,37 @@ impl Checks {
 
     /// A TTL check was reported: its TTL starts again.
     pub fn beat(&mut self, now: Instant, key: &str) {
-        let Some((key, runner)) = self.runners.get_key_value(key) else { return };
-        let Kind::Ttl(ttl) = &runner.spec.kind else { return };
+        let Some((key, check)) = self.scheduled.get_key_value(key) else { return };
+        let Kind::Ttl(ttl) = &check.spec.kind else { return };
         let key = Arc::clone(key);
-        let old = runner.phase;
+        let old = check.phase;
         let new = now + *ttl;
         if let Phase::AwaitingUpdate(at) = old {
-            self.ttl.remove(&(at, Arc::clone(&key)));
+            self.ttl_deadlines.remove(&(at, Arc::clone(&key)));
         }
-        self.ttl.insert((new, Arc::clone(&key)));
-        self.runners.get_mut(&key).expect("found just above").phase = Phase::AwaitingUpdate(new);
+        self.ttl_deadlines.insert((new, Arc::clone(&key)));
+        self.scheduled.get_mut(&key).expect("found just above").phase = Phase::AwaitingUpdate(new);
     }
 
     /// A run has ended. Returns its result if that takes effect; late outcomes of removed checks do not.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome) -> Option<CheckResult> {
-        let Running { key, pool } = self.running.remove(&run)?;
+        let ActiveRun { key, pool } = self.running.remove(&run)?;
         self.pools[pool].running -= 1;
-        let runner = self.runners.get_mut(&key)?;
+        let check = self.scheduled.get_mut(&key)?;
         let lacking = if let Outcome::Lacking(what) = outcome { Some(what) } else { None };
-        let interval = match runner.spec.kind {
+        let interval = match check.spec.kind {
             Kind::Alias { .. } => ALIAS_INTERVAL,
-            _ => runner.spec.interval,
+            _ => check.spec.interval,
         };
         let delay = if lacking.is_some() { interval.min(RESOURCE_RETRY_DELAY) } else { interval };
-        let (next, current) = match runner.phase {
+        let (next, is_current) = match check.phase {
             Phase::Running(current) if current == run => (now + delay, true),
             Phase::Blocked => (now, false),
             Phase::Running(_) | Phase::Due(_) | Phase::AwaitingUpdate(_) | Phase::Idle => return None,
         };
-        runner.phase = Phase::Due(next);
-        self.pools[pool_of(&runner.spec.kind)].due.insert((next, Arc::clone(&key)));
-        if !current {
+        check.phase = Phase::Due(next);
+        self.pools[pool_of(&check.spec.kind)].due.insert((next, Arc::clone(&key)));
+        if !is_current {
             return None;
         }
         if let Some(what) = lacking {
@@ -229,18 +235,19 @@ impl Checks {
             });
         }
         match outcome {
-            Outcome::Expiring { days, .. } => self.expiring.insert(Arc::clone(&key), *days),
-            _ => self.expiring.remove(&key),
+            Outcome::Expiring { days, .. } => self.expiring_certificates.insert(Arc::clone(&key), *days),
+            _ => self.expiring_certificates.remove(&key),
         };
-        let verdict = runner.spec.kind.judge(outcome, runner.spec.run_timeout())?;
-        let status = runner.thresholds.count(&verdict)?;
+        let verdict = check.spec.kind.judge(outcome, check.spec.run_timeout())?;
+        let status = check.thresholds.count(&verdict)?;
         Some(CheckResult { key, status: Some(status), output: verdict.output })
     }
 
     /// Whether a check runs at an interval.
     pub fn is_run(&self, key: &str) -> bool {
-        let runs = |runner: &Runner| matches!(runner.phase, Phase::Due(_) | Phase::Running(_) | Phase::Blocked);
-        self.runners.get(key).is_some_and(runs)
+        let is_periodic =
+            |check: &ScheduledCheck| matches!(check.phase, Phase::Due(_) | Phase::Running(_) | Phase::Blocked);
+        self.scheduled.get(key).is_some_and(is_periodic)
     }
 
     /// The check to which a run belongs.
@@ -250,13 +257,13 @@ impl Checks {
 
     /// Makes a check due, unless it is running already. `false` if it is of a kind that is never run.
     pub fn hasten(&mut self, now: Instant, key: &Arc<str>) -> bool {
-        let Some(runner) = self.runners.get_mut(key) else { return false };
-        match runner.phase {
+        let Some(check) = self.scheduled.get_mut(key) else { return false };
+        match check.phase {
             Phase::Due(at) => {
-                let due = &mut self.pools[pool_of(&runner.spec.kind)].due;
+                let due = &mut self.pools[pool_of(&check.spec.kind)].due;
                 due.remove(&(at, Arc::clone(key)));
                 due.insert((now, Arc::clone(key)));
-                runner.phase = Phase::Due(now);
+                check.phase = Phase::Due(now);
                 true
             }
             Phase::Running(_) | Phase::Blocked => true,
@@ -277,13 +284,13 @@ impl Checks {
                 break;
             };
             let (_, key) = self.pools[pool].due.pop_first().expect("its first entry was looked at just above");
-            let runner = self.runners.get_mut(&key).expect("only known checks are due");
-            let output_limit = runner.spec.output_max.min(output_max);
-            let Some(probe) = runner.spec.probe(output_limit) else { continue };
-            self.runs += 1;
-            let run = Run(self.runs);
-            runner.phase = Phase::Running(run);
-            self.running.insert(run, Running { key: Arc::clone(&key), pool });
+            let check = self.scheduled.get_mut(&key).expect("only known checks are due");
+            let output_limit = check.spec.output_max.min(output_max);
+            let Some(probe) = check.spec.probe(output_limit) else { continue };
+            self.last_run += 1;
+            let run = Run(self.last_run);
+            check.phase = Phase::Running(run);
+            self.running.insert(run, ActiveRun { key: Arc::clone(&key), pool });
             self.pools[pool].running += 1;
             self.window_starts += 1;
             starts.push(Start { run, key, probe });
@@ -294,9 +301,9 @@ impl Checks {
     /// TTL checks that have expired, each reported once.
     pub fn expire(&mut self, now: Instant) -> Vec<Arc<str>> {
         let mut expired = Vec::new();
-        while self.ttl.first().is_some_and(|(at, _)| *at <= now) {
-            let (_, key) = self.ttl.pop_first().expect("its first entry was looked at just above");
-            self.runners.get_mut(&key).expect("only known checks beat").phase = Phase::Idle;
+        while self.ttl_deadlines.first().is_some_and(|(at, _)| *at <= now) {
+            let (_, key) = self.ttl_deadlines.pop_first().expect("its first entry was looked at just above");
+            self.scheduled.get_mut(&key).expect("only known checks beat").phase = Phase::Idle;
             expired.push(key);
         }
         expired
@@ -308,13 +315,13 @@ impl Checks {
             // When the limit is reached, checks that are due wait for the next window.
             if self.window_starts >= STARTS_MAX { at.max(self.window_start + START_WINDOW) } else { at }
         });
-        let ttl_expiry = self.ttl.first().map(|(at, _)| *at);
+        let ttl_expiry = self.ttl_deadlines.first().map(|(at, _)| *at);
         due.into_iter().chain(ttl_expiry).min()
     }
 
     /// When a TTL check expires.
     pub fn ttl_deadline(&self, key: &str) -> Option<Instant> {
-        match self.runners.get(key)?.phase {
+        match self.scheduled.get(key)?.phase {
             Phase::AwaitingUpdate(at) => Some(at),
             _ => None,
         }

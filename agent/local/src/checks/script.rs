@@ -35,7 +35,7 @@ impl ScriptCheck {
                 }
                 Verdict { status: Status::Critical, output: text, certain: true }
             }
-            other => Verdict { certain: true, ..Verdict::unexpected(other) },
+            other => Verdict { certain: true, ..Verdict::failure(other) },
         }
     }
 }

@@ -155,7 +155,7 @@ impl CheckSpec {
         };
         let given = |name| object.duration(name).map(Option::unwrap_or_default);
         let (mut interval, ttl) = (given("Interval")?, given("TTL")?);
-        let kind = kind_of(object, interval, ttl)?.expecting(object.string("Expect")?)?;
+        let kind = kind_of(object, interval, ttl)?.with_expect(object.string("Expect")?)?;
         let output_max = output_max(object)?;
         let count = |name| -> Result<u32, BadField> {
             let number = object.number(name, u64::from(u32::MAX))?.unwrap_or_default();
@@ -179,7 +179,7 @@ impl CheckSpec {
             warnings.push("Interval is below 1s, raised to 1s".to_owned());
             interval = INTERVAL_MIN;
         }
-        warnings.extend(kind.doubt().map(|doubt| format!("it cannot pass: {doubt}")));
+        warnings.extend(kind.definition_problem().map(|doubt| format!("it cannot pass: {doubt}")));
         let mut deregister_after =
             object.duration("DeregisterCriticalServiceAfter")?.filter(|span| *span > Duration::ZERO);
         if deregister_after.is_some_and(|span| span < DEREGISTER_AFTER_MIN) {

@@ -27,7 +27,7 @@ impl TcpCheck {
             Outcome::Connected => {
                 Verdict::of(Status::Passing, format!("TCP connect {}: Success", without_credentials(&self.address)))
             }
-            other => Verdict::unexpected(other),
+            other => Verdict::failure(other),
         }
     }
 }

@@ -20,7 +20,7 @@ impl UdpCheck {
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {
         match outcome {
             Outcome::Connected => Verdict::of(Status::Passing, format!("UDP connect {}: Success", self.address)),
-            other => Verdict::unexpected(other),
+            other => Verdict::failure(other),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::diff::ServiceDiff;
 use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node};
-use super::{Sync, Unit, scale};
+use super::{Sync, Unit, interval_factor};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::rng::Rng;
@@ -42,7 +42,7 @@ impl Sync {
                 }))
             }
             Unit::Coordinate if !remote.has_node(node) => return None,
-            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
+            Unit::Service(_) if !remote.has_node(node) && !self.is_node_hidden(remote) => return None,
             Unit::Coordinate => {
                 let coordinate = self
                     .coordinate
@@ -79,12 +79,12 @@ impl Sync {
         remote_row: Option<&Arc<Check>>,
         rng: &mut Rng,
     ) -> bool {
-        let at = (Arc::clone(service), Arc::clone(check));
+        let key = (Arc::clone(service), Arc::clone(check));
         let Some(remote_row) = remote_row.filter(|remote_row| same_check_but_output(local_row, remote_row)) else {
             return true;
         };
         if local_row.output == remote_row.output {
-            self.delayed_outputs.remove(&at);
+            self.delayed_outputs.remove(&key);
             return false;
         }
         // The catalog does not retain an instance that refuses connections, so it must learn of that at once.
@@ -92,7 +92,7 @@ impl Sync {
             return true;
         }
         let interval = self.options.check_update_interval;
-        match self.delayed_outputs.until.get(&at) {
+        match self.delayed_outputs.until.get(&key) {
             Some(until) => *until <= now,
             // The first output is not delayed, since people look for it after a registration.
             None if interval.is_zero() || remote_row.output.is_empty() => true,
@@ -101,9 +101,9 @@ impl Sync {
                 let delay = match local_row.status {
                     Status::Passing => delay,
                     // Operators need the reason of a failure soon.
-                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * scale(self.members)),
+                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * interval_factor(self.members)),
                 };
-                self.delayed_outputs.insert(at, now + delay);
+                self.delayed_outputs.insert(key, now + delay);
                 false
             }
         }

@@ -5,7 +5,7 @@
 
 use super::remote::{RemoteState, same_service};
 use crate::credential::Credential;
-use crate::state::{Key, Local, OwnedCheck};
+use crate::state::{Key, Local, LocalCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{SERF_HEALTH, folded};
 use lictor_catalog::{Check, Service};
@@ -25,7 +25,7 @@ pub(super) struct ServiceDiff<'a> {
     pub(super) local: &'a Local,
     pub(super) remote: &'a RemoteState,
     /// The checks that are due to be written.
-    pub(super) changed_checks: &'a [&'a OwnedCheck],
+    pub(super) changed_checks: &'a [&'a LocalCheck],
     /// The tokens that must not be tried.
     pub(super) denied: &'a [Credential],
 }
@@ -36,8 +36,8 @@ impl ServiceDiff<'_> {
         if self.key.is_empty() {
             return self.update_checks().or_else(|| self.remove_moved_check()).or_else(|| self.remove_extra_check());
         }
-        let Some(owned) = self.local.services.get(self.key) else { return self.remove_service() };
-        let local_row = self.remote.supported_subset(&owned.row);
+        let Some(entry) = self.local.services.get(self.key) else { return self.remove_service() };
+        let local_row = self.remote.supported_subset(&entry.row);
         let write = match self.remote.services.get(self.key) {
             None => self.register_service(local_row),
             // To replace a service of another name, a token needs permission for both.
@@ -70,7 +70,7 @@ impl ServiceDiff<'_> {
 
     /// Writes the changed checks that share a token.
     fn update_checks(&self) -> Option<Write> {
-        let credential_of = |check: &OwnedCheck| self.usable(self.local.credentials_of_check(check));
+        let credential_of = |check: &LocalCheck| self.usable(self.local.credentials_of_check(check));
         let credential = self.changed_checks.iter().find_map(|check| credential_of(check))?;
         let batch = self.changed_checks.iter().filter(|check| credential_of(check).as_ref() == Some(&credential));
         let checks = batch.take(CHECKS_MAX).map(|check| (*check.row).clone()).collect();

@@ -1,7 +1,7 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
 use super::remote::RemoteState;
-use super::{FAILED_BACKOFF_MAX, FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit, scale};
+use super::{FAILED_BACKOFF_MAX, FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit, interval_factor};
 use crate::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// How often an agent that cannot read its rows writes them again.
-const BLIND_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
+const UNSEEN_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl Sync {
     /// Takes the rows of this node, or the reason why they could not be read.
@@ -27,20 +27,20 @@ impl Sync {
             return;
         }
         self.fetch = None;
-        let overlapping = std::mem::take(&mut self.overlapping);
+        let applied_during_fetch = std::mem::take(&mut self.applied_during_fetch);
         match result {
             Ok(fetched) => {
-                let was_blind =
-                    now < self.blind_until && self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
+                let trusts_writes = now < self.trust_writes_until
+                    && self.remote.as_ref().is_some_and(|remote| self.is_node_hidden(remote));
                 let remote = match fetched {
-                    FetchResult::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
+                    FetchResult::Rows(store) if trusts_writes && store.node(&local.node().name).is_none() => {
                         self.remote.take().unwrap_or_default()
                     }
                     FetchResult::Rows(store) => {
-                        self.fingerprint = store.fingerprint().filter(|_| overlapping.is_empty());
-                        self.blind_until = now + BLIND_REWRITE_INTERVAL;
+                        self.fingerprint = store.fingerprint().filter(|_| applied_during_fetch.is_empty());
+                        self.trust_writes_until = now + UNSEEN_REWRITE_INTERVAL;
                         let mut remote = RemoteState::read(&store, &local.node().name);
-                        for command in overlapping {
+                        for command in applied_during_fetch {
                             remote.apply(command);
                         }
                         remote
@@ -53,8 +53,8 @@ impl Sync {
                     refusal.has_recurred = false;
                 }
                 self.failures.rotate();
-                let every = FULL_SYNC_INTERVAL * scale(self.members);
-                self.schedule_full_sync(now + every + rng.span(every));
+                let interval = FULL_SYNC_INTERVAL * interval_factor(self.members);
+                self.schedule_full_sync(now + interval + rng.span(interval));
             }
             Err(error) => {
                 let message = format!("anti-entropy could not read the catalog: {error}");
@@ -67,14 +67,14 @@ impl Sync {
 
     /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services
     /// with their own tokens, and trusts those writes instead of its empty reads.
-    pub(super) fn is_blind(&self, remote: &RemoteState) -> bool {
+    pub(super) fn is_node_hidden(&self, remote: &RemoteState) -> bool {
         remote.node.is_none() && self.denied.contains_key(&Unit::Node)
     }
 
     /// A fresh read replaces the believed state, and everything is compared with it.
     fn replace_remote(&mut self, fresh: RemoteState, local: &mut Local) {
         for (key, remote_row) in &fresh.services {
-            if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
+            if local.services.get(key).is_some_and(|entry| entry.row.enable_tag_override) {
                 local.adopt_tags(key, &remote_row.tags);
             }
         }

@@ -64,7 +64,7 @@ impl Sync {
                     // The coordinate can only be written once the node exists.
                     self.dirty.insert(Unit::Coordinate);
                 }
-                let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
+                let changed = push.unit.key().and_then(|key| self.unsynced_since.remove(&key));
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
                 self.dirty.insert(push.unit);
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
@@ -92,7 +92,7 @@ impl Sync {
             }
         }
         if self.fetch.is_some() {
-            self.overlapping.push(command.clone());
+            self.applied_during_fetch.push(command.clone());
         }
         if let Some(remote) = &mut self.remote {
             remote.apply(command);

@@ -154,8 +154,8 @@ impl Kind {
     ///
     /// # Errors
     /// The missing permission.
-    pub fn permit(self, access: Access, name: &str, may: &dyn Authorizer) -> Result<(), Right> {
-        self.resource(access, name).map_or(Ok(()), |(resource, name)| may.ask(access, resource, name))
+    pub fn permit(self, access: Access, name: &str, permissions: &dyn Authorizer) -> Result<(), Right> {
+        self.resource(access, name).map_or(Ok(()), |(resource, name)| permissions.ask(access, resource, name))
     }
 }
 

@@ -36,11 +36,11 @@ pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
 
 /// The response to a caller that lacks a permission.
-pub fn denied(speaker: &Caller, right: &Right, permission: Permission) -> Reply {
+pub fn denied(caller: &Caller, right: &Right, permission: Permission) -> Reply {
     let terse = matches!(permission, Permission::ReadTersely(_))
         || right.resource == Resource::Event
         || (right.access, right.resource) == (Access::Read, Resource::Query);
-    let text = if terse { "Permission denied".to_owned() } else { speaker.lacks(right) };
+    let text = if terse { "Permission denied".to_owned() } else { caller.lacks(right) };
     Reply::text(403, text).with(MISSING_RULE, right.rule().to_string())
 }
 

@@ -23,7 +23,7 @@ const REGEX_ERRORS: [&str; 7] = [
 const REPETITIONS_MAX: u64 = 1000;
 const RING_SIZE_MAX: u64 = 8 << 20;
 /// The keys below which users choose the names.
-const FREE_FORM: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
+const FREE_FORM_KEYS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
 
 /// A back reference, another escape, a class, or the upper count of a repetition.
 static REGEX_TOKEN: LazyLock<Regex> =
@@ -41,7 +41,7 @@ fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
     value.as_array().into_iter().flatten().for_each(|item| walk(item, visit));
     for (key, field) in value.as_object().into_iter().flatten() {
         visit(key, field);
-        if !FREE_FORM.contains(&key.as_str()) {
+        if !FREE_FORM_KEYS.contains(&key.as_str()) {
             walk(field, visit);
         }
     }
@@ -74,7 +74,7 @@ fn problem(key: &str, value: &Value) -> Option<String> {
             (!(min..=RING_SIZE_MAX).contains(&max))
                 .then(|| format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}"))
         }
-        "Listeners" => value.as_array()?.iter().find_map(shared_host),
+        "Listeners" => value.as_array()?.iter().find_map(duplicate_host_problem),
         _ => None,
     }
 }
@@ -113,7 +113,7 @@ fn header_problem(changes: &Value) -> Option<String> {
 }
 
 /// Each host also matches with its listener's port.
-fn shared_host(listener: &Value) -> Option<String> {
+fn duplicate_host_problem(listener: &Value) -> Option<String> {
     let port = format!(":{}", listener["Port"]);
     let mut owners = BTreeMap::new();
     for service in listener["Services"].as_array()? {
@@ -130,7 +130,7 @@ fn shared_host(listener: &Value) -> Option<String> {
 }
 
 /// The extensions of this entry that no proxy applies, and whether each therefore denies.
-pub(crate) fn missing_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
+pub(crate) fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
     let extensions = match entry {
         ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
         ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
@@ -140,14 +140,14 @@ pub(crate) fn missing_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&
 }
 
 /// Adds the warnings about a written entry to the response and the log.
-pub(crate) fn warn(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
+pub(crate) fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
     let text = entry.filter(|_| reply.status == 200).map(|entry| warnings(entry).join("; "));
     let Some(text) = text.filter(|text| !text.is_empty()) else { return reply };
     tracing::warn!(entry = entry.map(ConfigEntry::name), "{text}");
     reply.with("x-lictor-warning", text)
 }
 
-fn is_override(key: &str) -> bool {
+fn is_envoy_override(key: &str) -> bool {
     matches!(
         key,
         "EnvoyListenerJSON"
@@ -158,7 +158,7 @@ fn is_override(key: &str) -> bool {
     )
 }
 
-fn lacks_server(extension: &Value) -> bool {
+fn lacks_authz_service(extension: &Value) -> bool {
     let arguments = extension["Arguments"].to_string().to_lowercase().replace('_', "");
     extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
 }
@@ -180,7 +180,7 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     ) {
         return vec![warning(entry.kind().as_str(), false)];
     }
-    let mut warnings: Vec<_> = missing_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
+    let mut warnings: Vec<_> = unsupported_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
     let mut visit = |key: &str, value: &Value| {
         warnings.push(match (key, value.as_str()) {
             _ if value == false || value == "" => return,
@@ -192,16 +192,16 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
             | ("envoy_bootstrap_json_tpl", _) => warning(key, false),
             ("Providers", _) => warning("JWT", true),
             (_, Some(text))
-                if is_override(key)
+                if is_envoy_override(key)
                     && !serde_json::from_str::<Value>(text).is_ok_and(|message| message["@type"].is_string()) =>
             {
                 format!("{key} is no JSON object with an @type, so Envoy does not get what it configures")
             }
-            ("EnvoyExtensions", _) if value.as_array().into_iter().flatten().any(lacks_server) => {
+            ("EnvoyExtensions", _) if value.as_array().into_iter().flatten().any(lacks_authz_service) => {
                 "builtin/ext-authz has no GrpcService or HttpService, and denies all traffic".to_owned()
             }
             ("Peer", _) => warning(key, true),
-            _ if is_override(key) && key != "envoy_listener_tracing_json" => {
+            _ if is_envoy_override(key) && key != "envoy_listener_tracing_json" => {
                 format!("only Envoy applies {key}; the built-in proxy denies the traffic that it applies to")
             }
             ("Limits", _) if value.get("PassiveHealthCheck").is_some() => warning("Limits.PassiveHealthCheck", false),

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
     pub(super) name: &'static str,
-    text: &'static str,
+    description: &'static str,
     kind: Kind,
     required: bool,
     /// Whether it may be repeated. Of any other parameter, the first value is used.
-    many: bool,
+    repeatable: bool,
     /// The status for an invalid value; `None` if every value is accepted.
-    refused: Option<u16>,
+    invalid_status: Option<u16>,
     /// An example, for operations that need one of several parameters.
     example: Option<&'static str>,
 }
@@ -33,7 +33,7 @@ enum Kind {
     /// A flag that may also have a boolean value.
     Switch,
     /// As Go parses one: `10s`, `1h30m`.
-    Span,
+    Duration,
     /// One of these words.
     Word(&'static [&'static str]),
     Id,
@@ -52,20 +52,20 @@ enum Kind {
 const BOOLEANS: [&str; 13] = ["1", "t", "T", "true", "TRUE", "True", "0", "f", "F", "false", "FALSE", "False", ""];
 
 impl Param {
-    const fn new(name: &'static str, kind: Kind, text: &'static str) -> Self {
-        Self { name, text, kind, required: false, many: false, refused: None, example: None }
+    const fn new(name: &'static str, kind: Kind, description: &'static str) -> Self {
+        Self { name, description, kind, required: false, repeatable: false, invalid_status: None, example: None }
     }
 
-    const fn refused(self, status: u16) -> Self {
-        Self { refused: Some(status), ..self }
+    const fn invalid_status(self, status: u16) -> Self {
+        Self { invalid_status: Some(status), ..self }
     }
 
     const fn example(self, value: &'static str) -> Self {
         Self { example: Some(value), ..self }
     }
 
-    const fn many(self) -> Self {
-        Self { many: true, ..self }
+    const fn repeatable(self) -> Self {
+        Self { repeatable: true, ..self }
     }
 
     const fn required(self) -> Self {
@@ -73,23 +73,24 @@ impl Param {
     }
 
     /// The parameter in OpenAPI's notation.
-    pub(super) fn shown(&self, place: &str) -> Value {
+    pub(super) fn to_openapi(&self, location: &str) -> Value {
         let one = self.kind.schema();
-        let schema = if self.many { json!({"type": "array", "items": one}) } else { one };
-        let mut shown = json!({"name": self.name, "in": place, "description": self.text, "schema": schema});
-        if self.required || place == "path" {
-            shown["required"] = true.into();
+        let schema = if self.repeatable { json!({"type": "array", "items": one}) } else { one };
+        let mut parameter =
+            json!({"name": self.name, "in": location, "description": self.description, "schema": schema});
+        if self.required || location == "path" {
+            parameter["required"] = true.into();
         }
         if matches!(self.kind, Flag) {
-            shown["allowEmptyValue"] = true.into();
+            parameter["allowEmptyValue"] = true.into();
         }
         if let Some(value) = self.example {
-            shown["example"] = value.into();
+            parameter["example"] = value.into();
         }
-        if let Some(status) = self.refused {
-            shown["x-refused"] = status.into();
+        if let Some(status) = self.invalid_status {
+            parameter["x-refused"] = status.into();
         }
-        shown
+        parameter
     }
 }
 
@@ -103,7 +104,7 @@ impl Kind {
             Self::Integer => json!({"type": "integer", "format": "int64"}),
             Self::Boolean => json!({"type": "string", "enum": BOOLEANS[..12]}),
             Self::Switch => json!({"type": "string", "enum": BOOLEANS}),
-            Self::Span => {
+            Self::Duration => {
                 json!({"type": "string", "format": "go-duration", "examples": ["10ms", "1.5ms", "2ms300us"]})
             }
             Self::Word(words) => json!({"type": "string", "enum": words}),
@@ -122,18 +123,20 @@ impl Kind {
 }
 
 use Kind::{
-    Address, Boolean, Datacenter, Filter, Flag, Id, Integer, Number, Pair, Regex, Sequencer, Span, Switch, Text, Word,
+    Address, Boolean, Datacenter, Duration, Filter, Flag, Id, Integer, Number, Pair, Regex, Sequencer, Switch, Text,
+    Word,
 };
 
-const DC: Param = Param::new("dc", Datacenter, "The datacenter; by default the agent's own.").refused(500);
-const DATACENTER: Param =
-    Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").refused(500);
+const DC: Param = Param::new("dc", Datacenter, "The datacenter; by default the agent's own.").invalid_status(500);
+const DC_ALIAS: Param =
+    Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").invalid_status(500);
 const STALE: Param =
     Param::new("stale", Flag, "Any server that has caught up once may respond, however old its state is.");
 const CONSISTENT: Param =
     Param::new("consistent", Flag, "The leader contacts a majority before it responds. Not with `stale`.");
 const MAX_STALE: Param =
-    Param::new("max_stale", Span, "As `stale`, but the leader responds if the state is older than this.").refused(400);
+    Param::new("max_stale", Duration, "As `stale`, but the leader responds if the state is older than this.")
+        .invalid_status(400);
 const CACHED: Param =
     Param::new("cached", Flag, "Report in `X-Cache` whether the response was cached. Not with `consistent`.");
 const INDEX: Param = Param::new(
@@ -141,35 +144,35 @@ const INDEX: Param = Param::new(
     Number,
     "Wait until the index of the response is above this one, the `X-Consul-Index` of the last response.",
 )
-.refused(400);
-const WAIT: Param =
-    Param::new("wait", Span, "How long to wait for a change. 5 minutes by default, 10 at most.").refused(400);
+.invalid_status(400);
+const WAIT: Param = Param::new("wait", Duration, "How long to wait for a change. 5 minutes by default, 10 at most.")
+    .invalid_status(400);
 const RECURSE: Param = Param::new("recurse", Flag, "All keys that begin with this one.");
 const CAS: Param = Param::new(
     "cas",
     Number,
     "Only if the key's `ModifyIndex` is this one. For a write, 0 means that the key must not exist.",
 )
-.refused(500);
+.invalid_status(500);
 const SEQUENCER: Param = Param::new(
     "sequencer",
     Sequencer,
     "Only while this lock is held; 409 names the present holder. An addition to Consul's API.",
 )
-.refused(400);
+.invalid_status(400);
 
 /// The datacenter.
-pub const HERE: &[Param] = &[DC, DATACENTER];
+pub const DATACENTER: &[Param] = &[DC, DC_ALIAS];
 /// The datacenter, and whether any server may answer.
-pub const ANYONE: &[Param] = &[DC, DATACENTER, STALE];
+pub const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
 /// How fresh a backup must be.
-pub const BACKUP: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE];
+pub const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
 /// How fresh a response must be.
-pub const FRESH: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED];
+pub const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
-pub const BLOCK: &[Param] = &[INDEX, WAIT];
+pub const BLOCKING: &[Param] = &[INDEX, WAIT];
 /// Consistency and blocking: for most reads.
-pub const READ: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
+pub const READ: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
 /// Blocking by a hash instead of an index.
 pub const HASH: &[Param] = &[
     Param::new(
@@ -186,12 +189,12 @@ pub const KIND: &[Param] = &[Param::new(
     "The kind of the service; empty for a typical one.",
 )
 .required()
-.refused(400)];
+.invalid_status(400)];
 /// Filters the rows of a list.
 pub const FILTER: &[Param] =
-    &[Param::new("filter", Filter, "Only rows for which this expression is true.").refused(400)];
+    &[Param::new("filter", Filter, "Only rows for which this expression is true.").invalid_status(400)];
 /// Whose check it is.
-pub const ON: &[Param] =
+pub const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
 /// Sorts the rows of a list.
 pub const NEAR: &[Param] = &[Param::new(
@@ -202,18 +205,18 @@ pub const NEAR: &[Param] = &[Param::new(
 /// Filters rows by their nodes.
 pub const META: &[Param] =
     &[Param::new("node-meta", Pair, "Only nodes whose metadata have this `key:value`; if repeated, all of them.")
-        .many()];
+        .repeatable()];
 /// Filters instances.
 pub const TAG: &[Param] =
-    &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").many()];
+    &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").repeatable()];
 pub const PASSING: &[Param] = &[Param::new(
     "passing",
     Switch,
     "Only instances whose checks all pass, including those of the node, and retained ones.",
 )
-.refused(400)];
+.invalid_status(400)];
 /// Of instances, also the past.
-pub const PAST: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
+pub const HISTORY: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
 pub const PARTIAL: &[Param] = &[Param::new(
     "partial",
     Flag,
@@ -225,14 +228,15 @@ pub(crate) const TARGETS: &[Param] = &[
 ];
 /// Which changes are wanted.
 pub const CHANGES: &[Param] = &[
-    Param::new("since", Span, "Only what has changed in this time, as in `10m`.").refused(400),
-    Param::new("kind", Word(&["node", "service", "check", "key", "server"]), "Only changes of this kind.").refused(400),
+    Param::new("since", Duration, "Only what has changed in this time, as in `10m`.").invalid_status(400),
+    Param::new("kind", Word(&["node", "service", "check", "key", "server"]), "Only changes of this kind.")
+        .invalid_status(400),
     Param::new(
         "about",
         Text,
         "Only what is about the node, service, check or key of this name, or keys in a folder, whose name ends with `/`.",
     ),
-    Param::new("limit", Number, "Maximum number of changes, the newest first.").refused(400),
+    Param::new("limit", Number, "Maximum number of changes, the newest first.").invalid_status(400),
 ];
 pub const SEGMENT: &[Param] = &[Param::new("segment", Text, "There are no segments: a named one has no rows.")];
 
@@ -244,10 +248,10 @@ pub const KEYS: &[Param] = &[
 ];
 pub const KEY_PUT: &[Param] = &[
     DC,
-    DATACENTER,
-    Param::new("flags", Number, "A number that is stored with the value.").refused(500),
+    DC_ALIAS,
+    Param::new("flags", Number, "A number that is stored with the value.").invalid_status(500),
     CAS,
-    Param::new("acquire", Id, "The session that acquires the lock. Not with `cas` or `release`.").refused(500),
+    Param::new("acquire", Id, "The session that acquires the lock. Not with `cas` or `release`.").invalid_status(500),
     Param::new("release", Id, "The session that releases the lock. Text that is not an id holds none."),
     Param::new(
         "sequence",
@@ -257,41 +261,42 @@ pub const KEY_PUT: &[Param] = &[
     ),
     SEQUENCER,
 ];
-pub const KEY_DELETE: &[Param] = &[DC, DATACENTER, RECURSE, CAS, SEQUENCER];
+pub const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER];
 pub const FENCE: &[Param] = &[SEQUENCER];
 
 pub const EXECUTE: &[Param] = &[
-    Param::new("limit", Integer, "Maximum number of instances; no limit unless above 0.").refused(500),
-    Param::new("connect", Boolean, "Only instances that a mesh can reach.").refused(400),
+    Param::new("limit", Integer, "Maximum number of instances; no limit unless above 0.").invalid_status(500),
+    Param::new("connect", Boolean, "Only instances that a mesh can reach.").invalid_status(400),
 ];
-pub const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").refused(400)];
+pub const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").invalid_status(400)];
 pub const EVENT: &[Param] = &[
     DC,
-    DATACENTER,
-    Param::new("node", Regex, "Only for nodes whose name matches.").refused(400),
-    Param::new("service", Regex, "Only for nodes with a matching service.").refused(400),
+    DC_ALIAS,
+    Param::new("node", Regex, "Only for nodes whose name matches.").invalid_status(400),
+    Param::new("service", Regex, "Only for nodes with a matching service.").invalid_status(400),
 ];
 pub const EVENTS: &[Param] = &[Param::new("name", Text, "Only events with this name.")];
 pub const WATCH: &[Param] = &[
     Param::new("service", Text, "Instances of this service, as `health/service`. At least one watch is required.")
-        .many()
+        .repeatable()
         .example("web"),
-    Param::new("kv", Text, "Keys with this prefix, as `kv?recurse`.").many(),
-    Param::new("key", Text, "This key, as `kv`.").many(),
+    Param::new("kv", Text, "Keys with this prefix, as `kv?recurse`.").repeatable(),
+    Param::new("key", Text, "This key, as `kv`.").repeatable(),
     Param::new("checks", Word(&["any", "passing", "warning", "critical"]), "Checks in this state, as `health/state`.")
-        .many()
-        .refused(400),
-    Param::new("nodes", Word(&[""]), "All nodes, as `catalog/nodes`.").refused(400),
-    Param::new("services", Word(&[""]), "All names of services, as `catalog/services`.").refused(400),
+        .repeatable()
+        .invalid_status(400),
+    Param::new("nodes", Word(&[""]), "All nodes, as `catalog/nodes`.").invalid_status(400),
+    Param::new("services", Word(&[""]), "All names of services, as `catalog/services`.").invalid_status(400),
     Param::new("instances", Word(&[""]), "All instances with the reasons for their status, as `health/services`.")
-        .refused(400),
-    Param::new("troubles", Word(&[""]), "What is wrong, as `health/troubles`.").refused(400),
-    Param::new("changes", Word(&[""]), "The last changes, as `changes`.").refused(400),
-    Param::new("members", Word(&[""]), "The members of the cluster, as `agent/members`.").refused(400),
-    Param::new("state", Word(&[""]), "The leader and the state of each server, as `status/servers`.").refused(400),
+        .invalid_status(400),
+    Param::new("troubles", Word(&[""]), "What is wrong, as `health/troubles`.").invalid_status(400),
+    Param::new("changes", Word(&[""]), "The last changes, as `changes`.").invalid_status(400),
+    Param::new("members", Word(&[""]), "The members of the cluster, as `agent/members`.").invalid_status(400),
+    Param::new("state", Word(&[""]), "The leader and the state of each server, as `status/servers`.")
+        .invalid_status(400),
     Param::new("last-event-id", Text, "The event to resume after; the header `Last-Event-ID` takes precedence."),
     DC,
-    DATACENTER,
+    DC_ALIAS,
     STALE,
     CONSISTENT,
     MAX_STALE,
@@ -299,35 +304,38 @@ pub const WATCH: &[Param] = &[
 
 pub const PEER: &[Param] = &[
     DC,
-    DATACENTER,
+    DC_ALIAS,
     Param::new("id", Text, "The server's id. Either this or its address."),
     Param::new("address", Text, "The server's address, as in the configuration."),
 ];
-pub const SUCCESSOR: &[Param] =
-    &[DC, DATACENTER, Param::new("id", Id, "The new leader; by default the best server.").refused(400)];
+pub const TRANSFER_LEADER: &[Param] =
+    &[DC, DC_ALIAS, Param::new("id", Id, "The new leader; by default the best server.").invalid_status(400)];
 pub const SETTINGS: &[Param] =
-    &[DC, DATACENTER, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").refused(400)];
+    &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
 pub const KEYRING: &[Param] = &[
     DC,
-    DATACENTER,
-    Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are contacted directly.").refused(400),
+    DC_ALIAS,
+    Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are contacted directly.")
+        .invalid_status(400),
 ];
-pub const POOLS: &[Param] = &[Param::new("local-only", Flag, "Without the keys for other datacenters.")];
+pub const LOCAL_ONLY: &[Param] = &[Param::new("local-only", Flag, "Without the keys for other datacenters.")];
 pub const GLOBAL: &[Param] = &[Param::new("global", Flag, "Include all datacenters.")];
 pub const CONFIRM: &[Param] = &[Param::new("confirm", Text, "The code that GET shows.").required()];
 
 pub const CHAIN: &[Param] =
     &[Param::new("compile-dc", Text, "The datacenter of the service; by default the agent's own.")];
 pub(in crate::http) const ENTRY_CAS: &[Param] =
-    &[Param::new("cas", Number, "Only if the entry's `ModifyIndex` is this one; 0 if it must not exist.").refused(500)];
-pub(in crate::http) const UPSTREAMS: &[Param] = &[Param::new("upstream", Text, "An upstream of the proxy.").many()];
+    &[Param::new("cas", Number, "Only if the entry's `ModifyIndex` is this one; 0 if it must not exist.")
+        .invalid_status(500)];
+pub(in crate::http) const UPSTREAMS: &[Param] =
+    &[Param::new("upstream", Text, "An upstream of the proxy.").repeatable()];
 pub const MATCH: &[Param] = &[
     Param::new("by", Word(&["source", "destination"]), "Whether the names are sources or destinations.")
         .required()
-        .refused(500),
-    Param::new("name", Text, "The name of a service.").many().required(),
+        .invalid_status(500),
+    Param::new("name", Text, "The name of a service.").repeatable().required(),
 ];
-pub const MAY_CONNECT: &[Param] = &[
+pub const INTENTION_CHECK: &[Param] = &[
     Param::new("source", Text, "The service that connects.").required(),
     Param::new("destination", Text, "The service that is connected to.").required(),
 ];
@@ -338,32 +346,32 @@ pub const LOG: &[Param] = &[
         Word(&["trace", "debug", "info", "warn", "error"]),
         "The lowest level to show; by default `info`.",
     )
-    .refused(400),
+    .invalid_status(400),
     Param::new("logjson", Flag, "Each line is a JSON object."),
 ];
 pub const WAN: &[Param] = &[Param::new("wan", Text, "If it has a value: the pool of the servers of all datacenters.")];
 pub const MEMBERS: &[Param] =
     &[Param::new("segment", Word(&["", "_all"]), "There are no segments, so that all members are in each of these.")
-        .refused(500)];
-pub const SEND_AWAY: &[Param] = &[
+        .invalid_status(500)];
+pub const FORCE_LEAVE: &[Param] = &[
     Param::new("prune", Flag, "Forget the member at once."),
     Param::new("wan", Flag, "The name ends with that of the datacenter."),
 ];
 pub const REPORT: &[Param] =
     &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
-    Param::new("node", Text, "The request is refused unless it reaches this node's agent.").refused(400);
+    Param::new("node", Text, "The request is refused unless it reaches this node's agent.").invalid_status(400);
 pub const MAINTENANCE: &[Param] = &[
     OWN_NODE,
-    Param::new("enable", Boolean, "Whether maintenance begins or ends.").required().refused(400),
+    Param::new("enable", Boolean, "Whether maintenance begins or ends.").required().invalid_status(400),
     Param::new("reason", Text, "The reason, for other users."),
 ];
 pub const DRAIN: &[Param] = &[
     OWN_NODE,
     Param::new("reason", Text, "The reason, for other users."),
-    Param::new("for", Span, "The drain ends by itself after this time.").refused(400),
+    Param::new("for", Duration, "The drain ends by itself after this time.").invalid_status(400),
     Param::new("min-available", Number, "Number of passing instances that must remain of each service that loses one.")
-        .refused(400),
+        .invalid_status(400),
 ];
 pub const REGISTER: &[Param] = &[
     Param::new("check-node-address", Flag, "TCP checks of the service's port at 127.0.0.1 go to the node's address."),
@@ -373,18 +381,20 @@ pub const REGISTER: &[Param] = &[
 pub const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
 /// Restrict lists of access control.
 pub const TOKENS: &[Param] = &[
-    Param::new("policy", Text, "Only tokens that name the policy with this id.").refused(500),
-    Param::new("role", Text, "Only tokens with the role of this id.").refused(500),
+    Param::new("policy", Text, "Only tokens that name the policy with this id.").invalid_status(500),
+    Param::new("role", Text, "Only tokens with the role of this id.").invalid_status(500),
     Param::new("authmethod", Text, "Only tokens that logins by this auth method have made."),
     Param::new("servicename", Text, "Only tokens with the permissions of this service."),
 ];
-pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").refused(500)];
+pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
 pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "With the token's effective policies and roles.")];
 pub const WHY: &[Param] = &[
-    Param::new("resource", Text, "The resource, by its word in rules.").required().refused(400),
+    Param::new("resource", Text, "The resource, by its word in rules.").required().invalid_status(400),
     Param::new("segment", Text, "Its name."),
-    Param::new("access", Word(&["read", "list", "write"]), "What is to be done with it.").required().refused(400),
+    Param::new("access", Word(&["read", "list", "write"]), "What is to be done with it.")
+        .required()
+        .invalid_status(400),
     Param::new("accessor", Text, "The accessor of the token; without one it is the client's own."),
 ];
 pub const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
@@ -395,7 +405,7 @@ const IDS: &[Param] = &[
     Param::new("key", Text, "A key. Slashes are part of it, and need no encoding."),
     Param::new("service", Text, "The name of a service."),
     Param::new("node", Text, "The name of a node."),
-    Param::new("state", Word(&["any", "passing", "warning", "critical"]), "The state of checks.").refused(400),
+    Param::new("state", Word(&["any", "passing", "warning", "critical"]), "The state of checks.").invalid_status(400),
     Param::new("session", Id, "The id of a session."),
     Param::new("id", Text, "The id that was given or returned at creation."),
     Param::new("name", Text, "The name."),

@@ -68,7 +68,7 @@ pub(super) const NODE: &[Route] = &[
         .says("Reloads the configuration", &[param::REPORT], one::<Reloaded>())
         .or(&[words(500, "The text names each mistake. What such a file held before stays in effect.")]),
     agent_put("/v1/agent/force-leave/{node}", Write(Resource::Operator), Body::None, agent::members::force_leave)
-        .says("Forces a failed member into the left state", &[param::SEND_AWAY], &[])
+        .says("Forces a failed member into the left state", &[param::FORCE_LEAVE], &[])
         .or(&[words(500, "No member has this name.")]),
     agent_put("/v1/agent/maintenance", Write(Resource::Node), Body::None, agent::maintenance::node).says(
         "Begins or ends maintenance of this node",
@@ -126,7 +126,7 @@ pub(super) const SERVICES: &[Route] = &[
     get("/v1/agent/check/history/{check}", Filtered, Catalog, agent::checks::history)
         .says(
             "The last changes of a check's status, the oldest first; an addition to Consul's API",
-            &[param::READ, param::ON],
+            &[param::READ, param::CHECK_NODE],
             list::<WireTransition<'_>>(),
         )
         .or(&[NOT_FOUND]),
@@ -150,7 +150,7 @@ pub(super) const SERVICES: &[Route] = &[
     ),
     get("/v1/agent/connect/ca/leaf/{service}", Write(Resource::Service), Agent, connect::leaf).says(
         "A certificate of a service, with its private key",
-        &[param::HERE, param::BLOCK],
+        &[param::DATACENTER, param::BLOCKING],
         one::<Leaf>(),
     ),
     Route {

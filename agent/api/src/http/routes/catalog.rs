@@ -58,11 +58,11 @@ pub(super) const READS: &[Route] = &[
 
 pub(super) const WRITES: &[Route] = &[
     catalog_write(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
-        .says("Registers a node, a service on it and checks", &[param::HERE], TRUE)
+        .says("Registers a node, a service on it and checks", &[param::DATACENTER], TRUE)
         .reads(json::<body::Registration>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
-        .says("Removes a service, a check or a whole node from the catalog", &[param::HERE], TRUE)
+        .says("Removes a service, a check or a whole node from the catalog", &[param::DATACENTER], TRUE)
         .reads(json::<body::Deregistration>())
         .or(&[INVALID_REQUEST]),
 ];
@@ -82,7 +82,7 @@ pub(super) const COORDINATES: &[Route] = &[
         .says("The coordinate of a node", &[param::READ, param::SEGMENT], list::<WirePlace<'_>>())
         .or(&[NOT_FOUND]),
     catalog_write(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
-        .says("Sets the coordinate of a node", &[param::HERE], &[])
+        .says("Sets the coordinate of a node", &[param::DATACENTER], &[])
         .reads(json::<body::CoordinateUpdate>())
         .or(&[INVALID_REQUEST]),
 ];

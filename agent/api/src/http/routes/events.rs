@@ -16,7 +16,7 @@ pub(super) const ROUTES: &[Route] = &[
         .or(&[words(500, "It is too large for gossip, or the agent is leaving.")]),
     get("/v1/event/list", Filtered, Agent, event::list).says(
         "The events that this agent has received, the oldest first",
-        &[param::EVENTS, param::BLOCK],
+        &[param::EVENTS, param::BLOCKING],
         list::<WireEvent<'_>>(),
     ),
     get("/v1/watch", Filtered, Agent, watch::stream).says(

@@ -42,7 +42,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     get("/v1/health/services", Filtered, Catalog, health::services).says(
         "All instances of all services, each with the reason for its status; an addition to Consul's API",
-        &[param::READ, param::FILTER, param::PASSING, param::PAST, param::PARTIAL],
+        &[param::READ, param::FILTER, param::PASSING, param::HISTORY, param::PARTIAL],
         list::<WireInstanceHealth<'_>>(),
     ),
     get("/v1/health/troubles", Filtered, Catalog, health::troubles).says(
@@ -52,8 +52,8 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     get("/v1/health/votes", Filtered, Catalog, health::votes).says(
         "The checks that monitors run, with their votes; an addition to Consul's API",
-        &[param::HERE, param::TARGETS],
-        list::<crate::http::wire::votes::WirePoll>(),
+        &[param::DATACENTER, param::TARGETS],
+        list::<crate::http::wire::votes::WireMonitoredCheck>(),
     ),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "Recent changes, the newest first; an addition to Consul's API",

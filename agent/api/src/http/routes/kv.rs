@@ -36,16 +36,16 @@ pub(super) const KEYS: &[Route] = &[
 
 pub(super) const SESSIONS: &[Route] = &[
     catalog_write(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
-        .says("Creates a session, which can hold locks", &[param::HERE], one::<WireId>())
+        .says("Creates a session, which can hold locks", &[param::DATACENTER], one::<WireId>())
         .may_read(json::<Option<body::SessionRequest>>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
         "Ends a session; also succeeds for an unknown one",
-        &[param::HERE],
+        &[param::DATACENTER],
         TRUE,
     ),
     catalog_write(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
-        .says("Renews a session for its TTL", &[param::HERE], list::<WireSession<'_>>())
+        .says("Renews a session for its TTL", &[param::DATACENTER], list::<WireSession<'_>>())
         .or(&[NOT_FOUND]),
     get("/v1/session/info/{session}", Filtered, Catalog, session::info).says(
         "A session, in a list that is empty when there is none",
@@ -66,6 +66,6 @@ pub(super) const SESSIONS: &[Route] = &[
 
 pub(super) const TRANSACTIONS: &[Route] =
     &[catalog_write(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
-        .says("Applies several operations, all or none", &[param::FRESH, param::FENCE], one::<WireTxn<'_>>())
+        .says("Applies several operations, all or none", &[param::CONSISTENCY, param::FENCE], one::<WireTxn<'_>>())
         .reads(json::<Vec<body::Operation>>())
         .or(&[ROLLED_BACK])];

@@ -26,14 +26,14 @@ pub(super) const CONFIG: &[Route] = &[
         .says("The same, with the settings of one upstream", &[param::READ, param::CHAIN], one::<DiscoveryChain>())
         .reads(json::<ChainOverrides>()),
     catalog_write(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
-        .says("Creates or replaces a config entry", &[param::HERE, param::ENTRY_CAS], TRUE)
+        .says("Creates or replaces a config entry", &[param::DATACENTER, param::ENTRY_CAS], TRUE)
         .reads(json::<ConfigEntry>())
         .or(&[INVALID_REQUEST]),
     get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
         .says("One config entry, those of a kind, or all", &[param::READ, param::FILTER], one::<ConfigEntries>())
         .or(&[NOT_FOUND, INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
-        .says("Deletes a config entry", &[param::HERE, param::ENTRY_CAS], one::<EntryDeletion>())
+        .says("Deletes a config entry", &[param::DATACENTER, param::ENTRY_CAS], one::<EntryDeletion>())
         .or(&[NOT_FOUND, INVALID_REQUEST]),
     get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
         "All intentions, the highest precedence first",
@@ -41,18 +41,18 @@ pub(super) const CONFIG: &[Route] = &[
         list::<Document>(),
     ),
     catalog_write(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
-        .says("Creates an intention with an ID", &[param::HERE], one::<WireId>())
+        .says("Creates an intention with an ID", &[param::DATACENTER], one::<WireId>())
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST]),
     get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
-        .says("The intention with exactly these names", &[param::READ, param::MAY_CONNECT], one::<Document>())
+        .says("The intention with exactly these names", &[param::READ, param::INTENTION_CHECK], one::<Document>())
         .or(&[NOT_FOUND, BAD_PARAMETER]),
     catalog_write(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
-        .says("Creates or replaces an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
+        .says("Creates or replaces an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
-        .says("Deletes an intention", &[param::HERE, param::MAY_CONNECT], TRUE)
+        .says("Deletes an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
         .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
         .says(
@@ -62,17 +62,17 @@ pub(super) const CONFIG: &[Route] = &[
         )
         .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/check", Filtered, Catalog, intentions::check)
-        .says("Whether a service may connect to another", &[param::READ, param::MAY_CONNECT], one::<Allowed>())
+        .says("Whether a service may connect to another", &[param::READ, param::INTENTION_CHECK], one::<Allowed>())
         .or(&[BAD_PARAMETER]),
     get("/v1/connect/intentions/{intention}", Filtered, Catalog, intentions::get_by_id)
         .says("The intention with this ID", &[param::READ], one::<Document>())
         .or(&[NOT_FOUND]),
     catalog_write(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
-        .says("Replaces the intention with this ID", &[param::HERE], one::<WireId>())
+        .says("Replaces the intention with this ID", &[param::DATACENTER], one::<WireId>())
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
-        .says("Deletes the intention with this ID", &[param::HERE], TRUE)
+        .says("Deletes the intention with this ID", &[param::DATACENTER], TRUE)
         .or(&[INVALID_REQUEST]),
     get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(
         "What an agent merges into the proxies of a service",
@@ -104,7 +104,7 @@ pub(super) const CA: &[Route] = &[
         Body::Json,
         connect::set_configuration,
     )
-    .says("Replaces the settings of the CA, and its root if they name another one", &[param::HERE], &[])
+    .says("Replaces the settings of the CA, and its root if they name another one", &[param::DATACENTER], &[])
     .reads(json::<body::CertificateSettings>())
     .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)

@@ -28,22 +28,22 @@ pub(super) const CLUSTER: &[Route] = &[
         .or(&[words(500, "The archive is damaged, or no archive; nothing was changed.")]),
     get("/v1/status/leader", Open, Catalog, status::leader).says(
         "The address of the leader; empty when there is none",
-        &[param::HERE],
+        &[param::DATACENTER],
         one::<String>(),
     ),
     get("/v1/status/servers", Filtered, Catalog, servers::list).says(
         "The leader and the state of each server, also without a leader; an addition to Consul's API",
-        &[param::ANYONE],
+        &[param::ALLOW_STALE],
         one::<servers::Servers<'_>>(),
     ),
     get("/v1/status/peers", Open, Catalog, status::peers).says(
         "The addresses of all servers",
-        &[param::HERE],
+        &[param::DATACENTER],
         list::<String>(),
     ),
     get("/v1/operator/raft/configuration", Read(Resource::Operator), Catalog, operator::raft_configuration).says(
         "The servers of the cluster, as in the Raft configuration",
-        &[param::ANYONE],
+        &[param::ALLOW_STALE],
         one::<operator::Configuration<'_>>(),
     ),
     catalog_write(
@@ -62,7 +62,7 @@ pub(super) const CLUSTER: &[Route] = &[
         Body::None,
         operator::transfer_leader,
     )
-    .says("Transfers leadership to another server", &[param::SUCCESSOR], one::<body::Success>())
+    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
     .or(&[words(500, "No other server can take it.")]),
     catalog_write(
         Method::Put,
@@ -71,12 +71,12 @@ pub(super) const CLUSTER: &[Route] = &[
         Body::None,
         operator::transfer_leader,
     )
-    .says("Transfers leadership to another server", &[param::SUCCESSOR], one::<body::Success>())
+    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
     .or(&[words(500, "No other server can take it.")]),
     get("/v1/operator/keyring", Read(Resource::Keyring), Agent, keyring::list)
         .says(
             "The gossip keys, and how many members have them",
-            &[param::KEYRING, param::POOLS],
+            &[param::KEYRING, param::LOCAL_ONLY],
             list::<keyring::Keyring>(),
         )
         .or(&[KEYRING_FAILED]),
@@ -94,7 +94,7 @@ pub(super) const CLUSTER: &[Route] = &[
         .or(&[KEYRING_FAILED]),
     get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration).says(
         "The settings of autopilot",
-        &[param::ANYONE],
+        &[param::ALLOW_STALE],
         one::<autopilot::Configuration<'_>>(),
     ),
     catalog_write(
@@ -107,16 +107,16 @@ pub(super) const CLUSTER: &[Route] = &[
     .says("Changes the settings of autopilot", &[param::SETTINGS], TRUE)
     .reads(json::<Option<body::AutopilotSettings>>()),
     get("/v1/operator/autopilot/health", Read(Resource::Operator), Catalog, autopilot::health)
-        .says("The health of each server", &[param::ANYONE], one::<autopilot::HealthReport<'_>>())
+        .says("The health of each server", &[param::ALLOW_STALE], one::<autopilot::HealthReport<'_>>())
         .or(&[shape::<autopilot::HealthReport<'_>>(429, "Some servers are not healthy.")]),
     get("/v1/operator/autopilot/state", Read(Resource::Operator), Catalog, autopilot::state).says(
         "The state of each server, as the leader knows it",
-        &[param::ANYONE],
+        &[param::ALLOW_STALE],
         one::<autopilot::StateReport<'_>>(),
     ),
     get("/v1/operator/usage", Read(Resource::Operator), Catalog, usage::usage).says(
         "The number of nodes, services and instances in the catalog",
-        &[param::ANYONE, param::GLOBAL],
+        &[param::ALLOW_STALE, param::GLOBAL],
         one::<WithQueryMeta<usage::Report<'_>>>(),
     ),
 ];
@@ -136,40 +136,44 @@ pub(super) const RECOVERY: &[Route] = &[
 
 pub(super) const REPLICATION: &[Route] = &[
     get("/v1/acl/replication", Open, Catalog, acl::replication)
-        .says("The progress of replication from the primary", &[param::HERE], one::<wan::Replication<'_>>())
+        .says("The progress of replication from the primary", &[param::DATACENTER], one::<wan::Replication<'_>>())
         .or(&[ACL_DISABLED]),
     get("/v1/operator/replication", Read(Resource::Operator), Catalog, wan::replication)
         .says(
             "The same with or without ACLs; an addition to Consul's API",
-            &[param::HERE],
+            &[param::DATACENTER],
             one::<wan::Replication<'_>>(),
         )
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::start_replication)
-        .says("Starts replication, which deletes the `Conflicts`; an addition to Consul's API", &[param::HERE], &[])
+        .says(
+            "Starts replication, which deletes the `Conflicts`; an addition to Consul's API",
+            &[param::DATACENTER],
+            &[],
+        )
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
-        .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[param::HERE], &[])
+        .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
 ];
 
 pub(super) const BRIDGE: &[Route] = &[
     get("/v1/operator/bridge", Read(Resource::Operator), Catalog, bridge::at_leader).says(
         "The state of a move from Consul; an addition to Consul's API",
-        &[param::HERE],
+        &[param::DATACENTER],
         one::<bridge::Status>(),
     ),
     catalog_write(Method::Put, "/v1/operator/bridge", Write(Resource::Acl), Body::Json, bridge::at_leader)
-        .says("Starts the bridge to Consul, or replaces its connection", &[param::HERE], &[])
+        .says("Starts the bridge to Consul, or replaces its connection", &[param::DATACENTER], &[])
         .reads(json::<bridge::Connection>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/operator/bridge", Write(Resource::Acl), Body::None, bridge::at_leader)
-        .says("Stops the bridge, which then removes its mirrors", &[param::HERE], &[])
+        .says("Stops the bridge, which then removes its mirrors", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
-        .says("Lets the bridge remove most mirrors once", &[param::HERE], &[])
+        .says("Lets the bridge remove most mirrors once", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
-        .says("Begins to import the data that has its home in Consul", &[param::HERE], &[])
+        .says("Begins to import the data that has its home in Consul", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
 ];

@@ -12,7 +12,7 @@ use crate::http::wire::{WireExecuted, WireExplained, WireId, WireQuery, WithQuer
 
 pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Post, "/v1/query", Filtered, Body::Json, prepared::create)
-        .says("Creates a prepared query", &[param::HERE], one::<WireId>())
+        .says("Creates a prepared query", &[param::DATACENTER], one::<WireId>())
         .reads(json::<body::QueryDefinition>())
         .or(&[INVALID_REQUEST]),
     get("/v1/query", Filtered, Catalog, prepared::list).says(
@@ -24,23 +24,23 @@ pub(super) const ROUTES: &[Route] = &[
         .says("A prepared query, in a list", &[param::READ], list::<WireQuery<'_>>())
         .or(&[NOT_FOUND]),
     catalog_write(Method::Put, "/v1/query/{query}", Filtered, Body::Json, prepared::update)
-        .says("Replaces a prepared query", &[param::HERE], &[])
+        .says("Replaces a prepared query", &[param::DATACENTER], &[])
         .reads(json::<body::QueryDefinition>())
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/query/{query}", Filtered, Body::None, prepared::delete)
-        .says("Deletes a prepared query", &[param::HERE], &[])
+        .says("Deletes a prepared query", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
     get("/v1/query/{id}/execute", Filtered, Catalog, prepared::execute)
         .says(
             "Executes a prepared query, given by its id or name",
-            &[param::FRESH, param::NEAR, param::EXECUTE],
+            &[param::CONSISTENCY, param::NEAR, param::EXECUTE],
             one::<WithQueryMeta<WireExecuted<'_>>>(),
         )
         .or(&[NOT_FOUND, INVALID_REQUEST]),
     get("/v1/query/{id}/explain", Filtered, Catalog, prepared::explain)
         .says(
             "The query that this id or name would execute, with its template filled in",
-            &[param::FRESH],
+            &[param::CONSISTENCY],
             one::<WithQueryMeta<WireExplained<'_>>>(),
         )
         .or(&[NOT_FOUND, INVALID_REQUEST]),

@@ -8,7 +8,7 @@ use crate::http::route::Permission::{Filtered, Read};
 use crate::http::route::Route;
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::ui;
-use crate::http::wire::{Listed, Overview, Topology, WireDump};
+use crate::http::wire::{Listed, Overview, Topology, WireNodeDump};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] =
@@ -16,10 +16,10 @@ pub(super) const ROUTES: &[Route] =
         get("/v1/internal/ui/nodes", Filtered, Catalog, ui::nodes).says(
             "All nodes, each with its services and checks",
             &[param::READ, param::FILTER],
-            list::<WireDump<'_>>(),
+            list::<WireNodeDump<'_>>(),
         ),
         get("/v1/internal/ui/node/{node}", Filtered, Catalog, ui::node)
-            .says("A node with its services and checks", &[param::READ], one::<WireDump<'_>>())
+            .says("A node with its services and checks", &[param::READ], one::<WireNodeDump<'_>>())
             .or(&[NOT_FOUND]),
         get("/v1/internal/ui/services", Filtered, Catalog, ui::services).says(
             "A summary of the instances of each service",

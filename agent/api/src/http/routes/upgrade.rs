@@ -13,15 +13,15 @@ pub(super) const ROUTES: &[Route] = &[
     get("/v1/operator/upgrade", Read(Operator), ServedBy::Catalog, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Status)
     })
-    .says("The feature level, and which releases can still run", &[param::ANYONE], one::<UpgradeStatus>()),
+    .says("The feature level, and which releases can still run", &[param::ALLOW_STALE], one::<UpgradeStatus>()),
     catalog_write(Method::Put, "/v1/operator/upgrade/hold", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Hold)
     })
-    .says("Keeps the feature level until the upgrade is finished by hand", &[param::HERE], one::<UpgradeStatus>())
+    .says("Keeps the feature level until the upgrade is finished by hand", &[param::DATACENTER], one::<UpgradeStatus>())
     .or(&[words(500, "A server has not confirmed it.")]),
     catalog_write(Method::Put, "/v1/operator/upgrade/finish", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Finish)
     })
-    .says("Raises the feature level now, which ends the way back", &[param::HERE], one::<UpgradeStatus>())
+    .says("Raises the feature level now, which ends the way back", &[param::DATACENTER], one::<UpgradeStatus>())
     .or(&[words(500, "A server is not upgraded.")]),
 ];

@@ -20,7 +20,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 /// Rough size of a row in bytes.
-const ROW: usize = 512;
+const ROW_SIZE: usize = 512;
 
 /// What another row is linked by.
 #[derive(JsonSchema, Serialize)]
@@ -70,7 +70,7 @@ pub(in crate::http) struct WirePolicyListed<'a> {
 
 /// A content hash, by which clients detect changes.
 fn hash(content: &impl Serialize) -> String {
-    let bytes = go::to_vec(content, false, ROW);
+    let bytes = go::to_vec(content, false, ROW_SIZE);
     STANDARD.encode(digest(&String::from_utf8_lossy(&bytes)))
 }
 
@@ -410,14 +410,14 @@ impl From<PolicyTemplate> for WireTemplate {
 /// A row by itself.
 pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
     match &linked.row {
-        AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW),
-        AclRow::Role(role) => go::to_vec(&WireRole::of(role, linked), pretty, ROW),
+        AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW_SIZE),
+        AclRow::Role(role) => go::to_vec(&WireRole::of(role, linked), pretty, ROW_SIZE),
         AclRow::Token(token) | AclRow::SpelledToken(token, _) => {
             let id = (shown == Shown::WithId).then_some(token.secret.reveal());
-            go::to_vec(&WireToken { id, ..WireToken::of(token, linked) }, pretty, ROW)
+            go::to_vec(&WireToken { id, ..WireToken::of(token, linked) }, pretty, ROW_SIZE)
         }
-        AclRow::Method(method) => go::to_vec(&WireMethod::from(&**method), pretty, ROW),
-        AclRow::Binding(rule) => go::to_vec(&WireBinding::from(&**rule), pretty, ROW),
+        AclRow::Method(method) => go::to_vec(&WireMethod::from(&**method), pretty, ROW_SIZE),
+        AclRow::Binding(rule) => go::to_vec(&WireBinding::from(&**rule), pretty, ROW_SIZE),
     }
 }
 
@@ -440,7 +440,7 @@ pub(super) fn rows(query: &Query, found: &[Linked], pretty: bool) -> Encoded {
         | AclQuery::Tokens(_)
         | AclQuery::Methods
         | AclQuery::Bindings { .. } => {
-            Encoded::json(go::to_vec(&Each(found.iter().map(WireRow::listed)), pretty, found.len() * ROW + 2))
+            Encoded::json(go::to_vec(&Each(found.iter().map(WireRow::listed)), pretty, found.len() * ROW_SIZE + 2))
         }
     }
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Agents have these responses cached, like Consul's, so they are always a hit.
-const KEPT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
+const CACHE_HIT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 /// The roots, or the settings of the CA.
 pub(super) fn encode(authority: Option<&Authority>, rotation: Option<&Rotation>, encoding: &Encoding) -> Encoded {
@@ -43,7 +43,7 @@ pub(super) fn encode_with(
         }
         Form::Configuration => Encoded::json(go::to_vec(&WireConfiguration::of(authority, rotation), pretty, 256)),
         form => {
-            let headers: &[_] = if *form == Form::Kept { KEPT_HEADERS } else { &[] };
+            let headers: &[_] = if *form == Form::Kept { CACHE_HIT_HEADERS } else { &[] };
             let mut roots = WireRoots::of(authority, rotation);
             if let Some(active) = roots.roots.first_mut().filter(|_| intermediates.len() > 0) {
                 active.intermediate_certs.get_or_insert_default().extend(intermediates);
@@ -76,7 +76,7 @@ impl Leaf {
     pub(in crate::http) fn of(certificate: &Certificate, index: u64) -> Self {
         let Certificate { service, uri, serial, der, not_before, not_after } = certificate;
         Self {
-            serial_number: hexadecimal(serial),
+            serial_number: colon_hex(serial),
             cert_pem: pem::certificate(der),
             private_key_pem: String::new(),
             service: service.clone(),
@@ -161,10 +161,10 @@ impl WireRoot {
         } = authority;
         let (private_key_type, private_key_bits) = lictor_pki::key_kind(certificate).unwrap_or(("ec", 256));
         Self {
-            id: hexadecimal(id),
+            id: colon_hex(id),
             name: if *serial < FIRST_SERIAL { "Consul CA Root Cert" } else { "Consul CA Primary Cert" },
             serial_number: *serial,
-            signing_key_id: hexadecimal(key_id),
+            signing_key_id: colon_hex(key_id),
             external_trust_domain: *trust_domain,
             not_before: rfc3339(not_before * 1000),
             not_after: rfc3339(not_after * 1000),
@@ -246,7 +246,7 @@ fn format_lifetime(span: Duration) -> String {
 }
 
 /// Serial numbers and fingerprints of certificates as they are shown: `0a:1b`.
-fn hexadecimal(bytes: &[u8]) -> String {
+fn colon_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for (at, byte) in bytes.iter().enumerate() {
         let _ = write!(text, "{}{byte:02x}", if at > 0 { ":" } else { "" });

@@ -44,8 +44,8 @@ impl<'a> WirePlace<'a> {
 }
 
 impl<'a> From<&'a NodeCoordinate> for WirePlace<'a> {
-    fn from(placed: &'a NodeCoordinate) -> Self {
-        let NodeCoordinate { node, coordinate } = placed;
+    fn from(row: &'a NodeCoordinate) -> Self {
+        let NodeCoordinate { node, coordinate } = row;
         Self::named(node, coordinate)
     }
 }

@@ -68,7 +68,7 @@ impl Fragment {
         let mut layout = Vec::new();
         for fragment in fragments.filter(|fragment| fragment.len() > 0) {
             let separator = framing.text(if layout.is_empty() { b"" } else { b"," });
-            framing.count(&fragment.checksum);
+            framing.add_checksum(&fragment.checksum);
             let start = end + separator.len();
             end = start + fragment.len();
             layout.push((separator, start..end, fragment));

@@ -57,7 +57,7 @@ impl Framing {
     }
 
     /// Accounts for a piece with this checksum.
-    pub(super) fn count(&mut self, checksum: &Crc) {
+    pub(super) fn add_checksum(&mut self, checksum: &Crc) {
         self.checksum.iter_mut().for_each(|sum| sum.combine(checksum));
     }
 

@@ -23,10 +23,10 @@ const TOO_LARGE: &str =
     "the result is too large to compute: request fewer names, or read the config entries themselves at /v1/config";
 
 pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
-    let is_kept = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
+    let matches_filter = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
     let list = |items: &mut dyn Iterator<Item = String>| {
         let separated = |list: String| if list == "[" { list } else { list + "," };
-        items.filter(is_kept).fold("[".to_owned(), |list, item| separated(list) + &item) + "]"
+        items.filter(matches_filter).fold("[".to_owned(), |list, item| separated(list) + &item) + "]"
     };
     let query = if let Query::Mesh(query) = query { Some(query) } else { None };
     let body = match (rows, query) {

@@ -125,16 +125,16 @@ fn buckets(name: &str, histogram: &Histogram) -> Vec<String> {
 pub fn dump(report: &Report, telemetry: &Telemetry) -> String {
     let metrics = Metrics::of(report, telemetry);
     let time = &metrics.timestamp;
-    let full =
+    let labelled_name =
         |name: &str, labels: &Labels<'_>| labels.values().fold(name.to_owned(), |name, label| name + "." + label);
     let mut out = String::new();
     for gauge in &metrics.gauges {
-        let _ = writeln!(out, "[{time}][G] '{}': {:.3}", full(&gauge.name, &gauge.labels), gauge.value);
+        let _ = writeln!(out, "[{time}][G] '{}': {:.3}", labelled_name(&gauge.name, &gauge.labels), gauge.value);
     }
     for (kind, rows) in [('C', &metrics.counters), ('S', &metrics.samples)] {
         for row in rows {
             let Aggregate { name, count, sum, min, max, mean, stddev, labels, rate: _ } = row;
-            let name = full(name, labels);
+            let name = labelled_name(name, labels);
             let _ = writeln!(
                 out,
                 "[{time}][{kind}] '{name}': Count: {count} Min: {min:.3} Mean: {mean:.3} Max: {max:.3} Stddev: {stddev:.3} Sum: {sum:.3}"

@@ -83,7 +83,7 @@ pub(super) use state::{WireChange, WireInstanceHealth};
 pub use trouble::WireTrouble;
 pub(super) use txn::WireTxn;
 pub use txn::{transaction, transaction_failed};
-pub(super) use ui::{Listed, Overview, Topology, WireDump};
+pub(super) use ui::{Listed, Overview, Topology, WireNodeDump};
 
 use super::Context;
 use crate::call::{Call, Reply};

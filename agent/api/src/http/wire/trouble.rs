@@ -165,8 +165,8 @@ impl From<&Trouble> for WireTrouble {
             touches: touches.iter().map(ToString::to_string).collect(),
             ..Self::of_cause(cause)
         };
-        for asker in asked_by {
-            match asker {
+        for consumer in asked_by {
+            match consumer {
                 ServiceConsumer::Service(name) => shown.asked_by.push(name.to_string()),
                 ServiceConsumer::Node(name) => shown.asked_from.push(name.to_string()),
             }

@@ -9,7 +9,7 @@ use serde::Serialize;
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "MonitoredCheck")]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct WirePoll {
+pub(crate) struct WireMonitoredCheck {
     node: String,
     #[serde(rename = "CheckID")]
     check_id: String,
@@ -20,13 +20,13 @@ pub(crate) struct WirePoll {
     status: &'static str,
     /// Why the status is not kept current; empty if it is.
     problem: String,
-    pub(crate) votes: Vec<WireBallot>,
+    pub(crate) votes: Vec<WireVote>,
 }
 
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "Vote")]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct WireBallot {
+pub(crate) struct WireVote {
     /// Its node; empty if the token may not read that.
     pub(crate) monitor: String,
     pub(crate) zone: String,
@@ -35,8 +35,8 @@ pub(crate) struct WireBallot {
     pub(crate) output: String,
 }
 
-impl WirePoll {
-    pub(crate) fn new(target: &Target, problem: &str, votes: Vec<WireBallot>) -> Self {
+impl WireMonitoredCheck {
+    pub(crate) fn new(target: &Target, problem: &str, votes: Vec<WireVote>) -> Self {
         let check = target.check();
         Self {
             node: check.node.to_string(),

@@ -2,7 +2,7 @@
 
 use super::poll::{ABSENCE_MAX, Ballot, Choice, Poll, ReceivedVote};
 use crate::acl::Permissions;
-use crate::http::wire::votes::{WireBallot, WirePoll};
+use crate::http::wire::votes::{WireMonitoredCheck, WireVote};
 use crate::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Report, Response, TEXT_MAX, Vote, digest};
 use crate::state::signal::Signal;
 use lictor_base::time::Instant;
@@ -231,16 +231,16 @@ impl Tally {
     }
 
     /// The selected targets, by node.
-    pub(crate) fn list(&self, is_selected: impl Fn(&Check) -> bool, now: Instant) -> Vec<WirePoll> {
+    pub(crate) fn list(&self, is_selected: impl Fn(&Check) -> bool, now: Instant) -> Vec<WireMonitoredCheck> {
         let polls = self.by_node.values().flatten().filter_map(|id| self.polls.get(id));
         let shown = |poll: &Poll| {
-            let ballot = |ballot: &Ballot| WireBallot {
+            let ballot = |ballot: &Ballot| WireVote {
                 monitor: ballot.monitor.to_string(),
                 zone: self.monitors.get(&ballot.monitor).map(|monitor| monitor.zone.clone()).unwrap_or_default(),
                 status: poll.choice(ballot, now).as_str(),
                 output: ballot.vote.as_ref().map(|vote| vote.finding.text.clone()).unwrap_or_default(),
             };
-            WirePoll::new(
+            WireMonitoredCheck::new(
                 &poll.target,
                 poll.problem(now).map_or("", |(text, _)| text),
                 poll.ballots.iter().map(ballot).collect(),

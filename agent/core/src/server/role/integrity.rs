@@ -47,7 +47,7 @@ impl Role {
         {
             self.verifier.assume_report(from, end, replica.status(), now);
         }
-        if !self.verifier.admits(from, &envelope, replica.status()) {
+        if !self.verifier.accepts_message(from, &envelope, replica.status()) {
             return;
         }
         replica.envelope(from, envelope, state, now);

@@ -32,7 +32,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Takes the leader's request, which each of its reports repeats.
-    pub(super) fn follow(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
+    pub(super) fn request_digest(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
         if let Some(time_ms) = time_ms.filter(|_| time_ms != self.time_ms) {
             self.time_ms = Some(time_ms);
             replica.request_sample(time_ms, now);
@@ -44,7 +44,7 @@ impl Verifier {
     /// On the leader: requests the next digest if it is due.
     pub(super) fn schedule_digest(&mut self, replica: &mut Replica, now: Instant) {
         let Some(time_ms) = replica.log_time(now + LEAD_TIME).filter(|_| !self.peers.is_empty()) else { return };
-        let mut present = self.peers.keys().filter_map(|peer| self.present(*peer, now));
+        let mut present = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
         let has_changed = self.digest.is_none_or(|digest| digest.index != replica.store().index());
         let schedule = &mut self.schedule;
@@ -57,7 +57,7 @@ impl Verifier {
         if (is_incomplete || has_changed) && schedule.requested.is_none_or(|at| now.since(at) >= interval) {
             schedule.requested = Some(now);
             schedule.retries = schedule.retries.saturating_add(1);
-            schedule.follow(Some(time_ms), replica, now);
+            schedule.request_digest(Some(time_ms), replica, now);
         }
     }
 
@@ -84,7 +84,7 @@ impl Verifier {
     /// Whether the logs of this server and of another must be kept apart.
     pub(in crate::server) fn conflicts_with(&self, other: EngineId) -> bool {
         let conflicts = |peer: &PeerState| peer.conflict.is_some() || peer.report.integrity == Integrity::Diverged;
-        other != self.me && (self.integrity == Integrity::Diverged || self.peers.get(&other).is_some_and(conflicts))
+        other != self.own_id && (self.integrity == Integrity::Diverged || self.peers.get(&other).is_some_and(conflicts))
     }
 
     /// The peers whose data differs from this server's, each with the evidence.
@@ -104,13 +104,13 @@ impl Verifier {
     /// conflicting log.
     pub(super) fn is_outvoted(&self, status: &Status, now: Instant) -> bool {
         let others = || {
-            let reports = voters(status).filter_map(|voter| self.present(voter, now)).map(|peer| &peer.report);
+            let reports = voters(status).filter_map(|voter| self.present_peer(voter, now)).map(|peer| &peer.report);
             reports.filter(|report| report.integrity != Integrity::Diverged)
         };
         let digests = others().filter_map(|report| report.digest);
         let digests = digests.filter(|theirs| self.digest.and_then(|own| own.agrees(*theirs)) == Some(false));
         let leaders = others().filter(|report| self.conflicts_with(report.from)).filter_map(|report| report.leader);
-        has_majority(digests, status) || has_majority(leaders.filter(|leader| *leader != self.me), status)
+        has_majority(digests, status) || has_majority(leaders.filter(|leader| *leader != self.own_id), status)
     }
 }
 

@@ -49,31 +49,31 @@ impl Verifier {
     ) -> Result<(), DivergenceError> {
         // After a start, the members are known only once the log is replayed.
         let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
-        if self.integrity == Integrity::Shortened && voters(status).eq([self.me]) {
+        if self.integrity == Integrity::Shortened && voters(status).eq([self.own_id]) {
             return Err(DivergenceError::Shortened);
         }
-        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+        let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         let of_leaders = reports.filter(|report| report.led >= Some(loss.epoch)).map(|report| report.end);
-        loss.bound = of_leaders.chain(self.longest_of_all(status, now)).chain(loss.bound).min();
+        loss.bound = of_leaders.chain(self.longest_voter_log(status, now)).chain(loss.bound).min();
         self.loss = Some(loss);
 
         // A leader of an earlier release sends no reports.
-        let is_silent = |leader| self.present(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
-        let follows = has_caught_up && status.leader.is_some_and(is_silent);
-        if follows || loss.bound.is_some_and(|bound| status.end >= bound) {
+        let is_silent = |leader| self.present_peer(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
+        let follows_silent_leader = has_caught_up && status.leader.is_some_and(is_silent);
+        if follows_silent_leader || loss.bound.is_some_and(|bound| status.end >= bound) {
             self.set_integrity(Integrity::Intact, status.epoch, now);
         }
         Ok(())
     }
 
     /// The end of the longest log, if all voters that it names are present.
-    fn longest_of_all(&self, status: &Status, now: Instant) -> Option<LogEnd> {
-        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+    fn longest_voter_log(&self, status: &Status, now: Instant) -> Option<LogEnd> {
+        let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         // A learner cannot be elected.
-        let votes =
+        let is_voter =
             |report: &&ReplicaReport| status.members.is_voter(report.from) || report.voters.contains(&report.from);
-        let longer = reports.filter(votes).filter(|report| report.end > status.end).max_by_key(|report| report.end);
-        let all = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
-        all.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
+        let longer = reports.filter(is_voter).filter(|report| report.end > status.end).max_by_key(|report| report.end);
+        let voters = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
+        voters.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
     }
 }

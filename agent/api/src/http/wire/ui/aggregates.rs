@@ -29,13 +29,13 @@ struct Aggregate<'a> {
     /// By node and id, because the checks of a node appear once per instance on it.
     checks: BTreeMap<(&'a str, &'a str), Status>,
     /// Whether all of its proxies are transparent; `None` if it has no proxy.
-    proxied: Option<bool>,
+    transparent_proxies: Option<bool>,
     /// The gateways that it is behind, by folded name.
     gateways: BTreeSet<String>,
     /// The services that it or its proxies are configured as clients of, by folded name.
     upstreams: BTreeSet<String>,
     /// The services that it was seen to look up, by folded name.
-    asks: BTreeSet<&'a str>,
+    lookups: BTreeSet<&'a str>,
 }
 
 impl<'a> Aggregates<'a> {
@@ -60,7 +60,8 @@ impl<'a> Aggregates<'a> {
             let Some(proxy) = proxy.filter(|proxy| !proxy.destination_service_name.is_empty()) else { continue };
             let destination = entry_for(&mut aggregates, &proxy.destination_service_name);
             destination.checks.extend(statuses);
-            destination.proxied = Some(proxy.mode == "transparent" && destination.proxied != Some(false));
+            destination.transparent_proxies =
+                Some(proxy.mode == "transparent" && destination.transparent_proxies != Some(false));
             destination.upstreams.extend(proxy.upstream_services().map(|name| folded(name).into_owned()));
         }
         Self(aggregates)
@@ -80,9 +81,9 @@ impl<'a> Aggregates<'a> {
 
     /// Adds which services look up which.
     pub(super) fn add_lookups(&mut self, pairs: impl Iterator<Item = &'a (ServiceName, Arc<str>)>) {
-        for (asker, asked) in pairs {
-            if let Some(aggregate) = self.0.get_mut(&*folded(asker)) {
-                aggregate.asks.insert(asked);
+        for (consumer, service) in pairs {
+            if let Some(aggregate) = self.0.get_mut(&*folded(consumer)) {
+                aggregate.lookups.insert(service);
             }
         }
     }
@@ -91,7 +92,7 @@ impl<'a> Aggregates<'a> {
     pub(super) fn listed(&self, gateway: Option<&str>) -> Vec<impl Serialize> {
         let is_wanted = |aggregate: &&Aggregate<'_>| match gateway {
             Some(name) => aggregate.gateways.contains(&*folded(name)),
-            None => aggregate.instances > 0 || aggregate.proxied.is_some(),
+            None => aggregate.instances > 0 || aggregate.transparent_proxies.is_some(),
         };
         let mut all: Vec<_> = self.0.values().filter(is_wanted).map(Listed::of).collect();
         all.sort_by(|a, b| a.summary.name.cmp(b.summary.name));
@@ -105,7 +106,7 @@ impl<'a> Aggregates<'a> {
         let own = self.0.get(key);
         let dependency_source = |aggregate: &Aggregate<'_>, of: &str| match aggregate.upstreams.contains(of) {
             true => Some(SOURCE_REGISTRATION),
-            false => aggregate.asks.contains(of).then_some(SOURCE_OBSERVED),
+            false => aggregate.lookups.contains(of).then_some(SOURCE_OBSERVED),
         };
         let upstreams = self.0.iter().filter_map(|(name, aggregate)| {
             Neighbour::of(aggregate, dependency_source(own?, name)?, Intention::between(service, &aggregate.name, mesh))
@@ -119,7 +120,7 @@ impl<'a> Aggregates<'a> {
         });
         Topology {
             protocol: if gateway { "" } else { &mesh.protocol },
-            transparent_proxy: own.and_then(|own| own.proxied).unwrap_or(false),
+            transparent_proxy: own.and_then(|own| own.transparent_proxies).unwrap_or(false),
             upstreams: upstreams.collect(),
             downstreams: downstreams.collect(),
             filtered_by_acls: false,
@@ -176,10 +177,10 @@ impl<'s> Summary<'s> {
             nodes,
             sources,
             checks,
-            proxied,
+            transparent_proxies,
             gateways: _,
             upstreams: _,
-            asks: _,
+            lookups: _,
         } = aggregate;
         let count = |status| checks.values().filter(|found| **found == status).count();
         Self {
@@ -194,7 +195,7 @@ impl<'s> Summary<'s> {
             checks_warning: count(Status::Warning),
             checks_critical: count(Status::Critical),
             gateway_config: Empty {},
-            transparent_proxy: proxied.unwrap_or(false),
+            transparent_proxy: transparent_proxies.unwrap_or(false),
             connect_native: *native,
         }
     }
@@ -211,7 +212,7 @@ pub(in crate::http) struct Listed<'s> {
 
 impl<'s> Listed<'s> {
     fn of(aggregate: &'s Aggregate<'_>) -> Self {
-        let connected_with_proxy = aggregate.proxied.is_some();
+        let connected_with_proxy = aggregate.transparent_proxies.is_some();
         let connected_with_gateway = !aggregate.gateways.is_empty();
         Self { summary: Summary::of(aggregate), connected_with_proxy, connected_with_gateway }
     }

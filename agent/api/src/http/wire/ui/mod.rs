@@ -18,18 +18,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Rough size in bytes of a node with its services and checks, and of the summary of a service.
-const NODE: usize = 2048;
-const SUMMARY: usize = 512;
+const NODE_SIZE: usize = 2048;
+const SUMMARY_SIZE: usize = 512;
 
 /// All nodes, in the form that the endpoint needs.
 pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding) -> Encoded {
     let pretty = encoding.pretty;
     let filter = encoding.filter.as_deref();
     Encoded::json(match &encoding.form {
-        Form::Overview => go::to_vec(&Overview::of(nodes), pretty, SUMMARY),
+        Form::Overview => go::to_vec(&Overview::of(nodes), pretty, SUMMARY_SIZE),
         _ => {
-            let shown = nodes.iter().map(WireDump::of).filter(|dump| filter.is_none_or(|filter| filter.keeps(dump)));
-            go::to_vec(&Each(shown), pretty, nodes.len() * NODE + 2)
+            let shown =
+                nodes.iter().map(WireNodeDump::of).filter(|dump| filter.is_none_or(|filter| filter.keeps(dump)));
+            go::to_vec(&Each(shown), pretty, nodes.len() * NODE_SIZE + 2)
         }
     })
 }
@@ -41,16 +42,16 @@ pub(super) fn summary(summary: &Summary, subject: Option<&str>, encoding: &Encod
     aggregates.link(&summary.links);
     Encoded::json(if let Form::Topology { service, gateway } = &encoding.form {
         aggregates.add_lookups(summary.nodes.iter().flat_map(|dump| &dump.asks));
-        go::to_vec(&aggregates.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY)
+        go::to_vec(&aggregates.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY_SIZE)
     } else {
         let listed = aggregates.listed(subject);
-        go::to_vec(&listed, encoding.pretty, listed.len() * SUMMARY + 2)
+        go::to_vec(&listed, encoding.pretty, listed.len() * SUMMARY_SIZE + 2)
     })
 }
 
 /// One node, or 404.
 pub(super) fn node(found: Option<&NodeDump>, pretty: bool) -> Encoded {
-    found.map_or_else(Encoded::not_found, |dump| Encoded::json(go::to_vec(&WireDump::of(dump), pretty, NODE)))
+    found.map_or_else(Encoded::not_found, |dump| Encoded::json(go::to_vec(&WireNodeDump::of(dump), pretty, NODE_SIZE)))
 }
 
 fn instances(nodes: &[NodeDump], filter: Option<&Filter>, datacenter: &str) -> Vec<Instance> {
@@ -63,7 +64,7 @@ fn instances(nodes: &[NodeDump], filter: Option<&Filter>, datacenter: &str) -> V
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "NodeDump")]
 #[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct WireDump<'a> {
+pub(in crate::http) struct WireNodeDump<'a> {
     #[serde(rename = "ID")]
     id: NodeId,
     node: &'a str,
@@ -76,7 +77,7 @@ pub(in crate::http) struct WireDump<'a> {
     checks: CheckList<'a>,
 }
 
-impl<'a> WireDump<'a> {
+impl<'a> WireNodeDump<'a> {
     fn of(dump: &'a NodeDump) -> Self {
         let NodeDump { node, services, checks, asks: _ } = dump;
         let Node { id, name, address, tagged_addresses, meta, create_index: _, modify_index: _ } = &**node;
@@ -146,8 +147,8 @@ impl<'a> Overview<'a> {
                 named(&mut checks, &check.name).add(check.status);
             }
         }
-        let some =
+        let non_empty =
             |tallies: BTreeMap<_, _>| Some(tallies.into_values().collect::<Vec<_>>()).filter(|all| !all.is_empty());
-        Self { nodes: (nodes.total > 0).then_some([nodes]), services: some(services), checks: some(checks) }
+        Self { nodes: (nodes.total > 0).then_some([nodes]), services: non_empty(services), checks: non_empty(checks) }
     }
 }
