@@ -1,6 +1,8 @@
 //! Released functions that the agent itself no longer calls.
 
 use crate::acl::{TokenError, TokenResolver};
+use crate::ca::authority;
+use crate::ca::identity::AgentIdentity;
 use crate::cache::rows::{of_own_node, visible_rows};
 use crate::dispatch;
 use crate::host::{Host, sleep};
@@ -9,10 +11,11 @@ use crate::tasks::join::{FIRST_DELAY, gave_up, request};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
-use lictor_catalog::{Scope, Store};
+use lictor_catalog::{Authority, Scope, Store};
 use lictor_config::DownPolicy;
 use lictor_core::act::AgentAction;
 use lictor_core::view::View;
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Responds to a request that another agent forwarded.
@@ -43,6 +46,24 @@ pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, request: &Ask
         Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
         scope => visible_rows(host, view, scope, &request.token),
     }
+}
+
+/// Signs a certificate, in DER, for a client agent with this public key. Beside its own machine it is valid for these
+/// names and addresses.
+///
+/// # Errors
+/// When a name cannot stand in a certificate.
+pub fn certify_agent(
+    authority: &Authority,
+    datacenter: &str,
+    node: &str,
+    valid_for: (&[String], &[IpAddr]),
+    key: &[u8],
+    unix_s: u64,
+) -> Result<Vec<u8>, rcgen::Error> {
+    let identity = AgentIdentity { node: node.to_owned(), token: None };
+    let (names, addresses) = valid_for;
+    authority::certify_agent(authority, datacenter, &identity, names, addresses, key, unix_s)
 }
 
 /// The reverse of [`write_news`](crate::rpc::write_news).

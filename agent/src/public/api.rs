@@ -25,8 +25,9 @@ pub mod ca {
     }
     pub mod authority {
         pub use lictor_api::ca::authority::{
-            Certificate, Holder, Key, certify, certify_agent, generate, generate_root as found, holder, trust_domain,
+            Certificate, Holder, Key, certify, generate, generate_root as found, holder, trust_domain,
         };
+        pub use lictor_api::compat::certify_agent;
     }
     pub mod pem {
         pub use lictor_api::ca::pem::{certificate, key};

@@ -219,21 +219,7 @@ pub fn certify_with_names(
 ///
 /// # Errors
 /// When a name cannot stand in a certificate.
-pub fn certify_agent(
-    authority: &Authority,
-    datacenter: &str,
-    node: &str,
-    valid_for: (&[String], &[IpAddr]),
-    key: &[u8],
-    unix_s: u64,
-) -> Result<Vec<u8>, Error> {
-    let identity = AgentIdentity { node: node.to_owned(), token: None };
-    let (names, addresses) = valid_for;
-    certify_identity(authority, datacenter, &identity, names, addresses, key, unix_s)
-}
-
-/// As [`certify_agent`], with the token that the certificate is bound to.
-pub(crate) fn certify_identity(
+pub(crate) fn certify_agent(
     authority: &Authority,
     datacenter: &str,
     identity: &AgentIdentity,
@@ -419,7 +405,8 @@ mod tests {
         let key = generate().expect("a key").public;
         let service = certify(&authority, "dc1", "x/agent/client/", &key, NOW).expect("signed");
         let names = ["server.dc1.consul".to_owned()];
-        let agent = certify_agent(&authority, "dc1", "n1", (&names, &[]), &key, NOW).expect("signed");
+        let identity = AgentIdentity { node: "n1".to_owned(), token: None };
+        let agent = certify_agent(&authority, "dc1", &identity, &names, &[], &key, NOW).expect("signed");
         assert_eq!((holder(&service.der), holder(&agent)), (Holder::Service, Holder::Agent));
         assert_eq!((holder(&authority.certificate), holder(b"rubbish")), (Holder::Other, Holder::Service));
     }

@@ -5,7 +5,7 @@ mod tokens;
 use crate::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
 use crate::acl::{Issuers, LoginError, digest};
 use crate::authorize::authorize_node_write;
-use crate::ca::authority::certify_identity;
+use crate::ca::authority::certify_agent;
 use crate::ca::identity::{AgentIdentity, TokenBinding};
 use crate::ca::intermediate;
 use crate::call::filter::Filter;
@@ -66,7 +66,7 @@ pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<
     let (authority, identity) = issuer(host, request)?;
 
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
-    certify_identity(
+    certify_agent(
         &authority,
         &request.datacenter,
         &identity,
