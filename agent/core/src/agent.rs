@@ -66,6 +66,7 @@ pub struct Agent {
     server_tags: Option<(OwnServer, ClusterTags)>,
     /// This server has caught up and knows a leader.
     serves: bool,
+    /// A new [`LocalView`] is published at the end of this turn.
     local_changed: bool,
     user_events: ReceivedEvents,
     /// Sent after the view they refer to is published.
@@ -92,6 +93,7 @@ pub struct AgentComponents {
     pub facts: Arc<Facts>,
     pub gossip: Gossip,
     pub role: Option<Role>,
+    /// The agent's own services and checks.
     pub owned: LocalRegistry,
 }
 

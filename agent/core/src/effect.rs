@@ -97,9 +97,11 @@ pub enum Effect {
     KeepHold(Option<u32>),
     /// This server's data directory is a copy of that of the live server at this address, and must not be started again.
     MarkDuplicate(SocketAddr),
+    /// Write a batch to the log store.
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),
+    /// Run a check once; its outcome returns as an event.
     Probe {
         run: Run,
         probe: Probe,
@@ -115,11 +117,14 @@ pub enum Effect {
         ticket: Option<PersistTicket>,
         writes: Vec<Record>,
     },
+    /// Show readers a newer catalog, and wake the blocking queries for what is `touched`.
     Publish {
         view: Arc<View>,
         touched: Touched,
     },
+    /// Show readers the agent's newer services, checks and members.
     PublishLocal(Arc<LocalView>),
+    /// Respond to the request with this ticket.
     Answer {
         ticket: Ticket,
         answer: Answer,
@@ -184,6 +189,7 @@ pub enum Answer {
     Unserved(Unserved),
     /// The read may be answered by any view that has applied this index.
     ReadAt(Index),
+    /// A change of this agent's services or checks was made, or refused.
     Local(Result<(), Refused>),
     /// How many members were reached, or why none.
     Joined(Result<usize, String>),

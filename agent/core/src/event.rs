@@ -64,6 +64,7 @@ pub enum Event {
     StoreFull {
         batch: u64,
     },
+    /// The result of an `Effect::Probe`.
     Probed {
         run: Run,
         outcome: Outcome,
@@ -79,15 +80,16 @@ pub enum Event {
         ticket: Ticket,
         command: Command,
     },
-    /// A read that must be as fresh as a quorum knows.
+    /// A consistent read needs the commit index, confirmed by a quorum.
     ReadIndex {
         ticket: Ticket,
     },
+    /// A request for an action of this agent, such as a registration.
     Act {
         ticket: Ticket,
         act: AgentAction,
     },
-    /// Names in `retry_join` were resolved.
+    /// Join through these addresses, which a client or a task has requested. Their names are resolved already.
     Join {
         addresses: Vec<SocketAddr>,
         ticket: Ticket,
@@ -95,20 +97,23 @@ pub enum Event {
     /// The configuration was read again.
     Configure {
         ticket: Ticket,
+        /// The node, and the services and checks of the configuration files.
         owned: Box<Settings>,
-        /// For `DebugConfig`.
+        /// The whole configuration, as `DebugConfig` shows it.
         shown: Arc<str>,
     },
-    /// The rows of this node in the catalog, for anti-entropy.
+    /// The result of an `Effect::Fetch`; no rows if no server responded.
     Fetched {
         ticket: SyncTicket,
         rows: Option<FetchResult>,
     },
+    /// The result of an `Effect::Push`.
     Pushed {
         ticket: SyncTicket,
         result: PushResult,
     },
-    /// Anti-entropy could not reach any server; it keeps trying.
+    /// A fetch or a push of anti-entropy has failed at its first attempt, and is being retried. Responses to local
+    /// changes stop waiting for the catalog.
     Held,
     /// For the WAN pool.
     Wan(WanEvent),

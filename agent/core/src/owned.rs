@@ -1,4 +1,8 @@
 //! The services and checks of this agent: local state, its anti-entropy, and the requests that wait for either.
+//!
+//! A registration passes through three stages. [`LocalRegistry::change`] validates it and has it written to disk.
+//! [`LocalRegistry::persisted`] applies it, and anti-entropy pushes it to the catalog. [`LocalRegistry::finish`]
+//! responds once nothing is left to push for its service, or after a short timeout.
 
 use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
@@ -74,9 +78,11 @@ pub struct LocalRegistry {
     awaited_runs: Vec<(Ticket, Key)>,
     local_effects: Vec<LocalEffect>,
     sync_effects: Vec<SyncEffect>,
+    /// Responses that are ready to be sent.
     answers: Vec<(Ticket, Result<(), Refused>)>,
+    /// The services or checks have changed in this turn.
     changed: bool,
-    /// Decides whether a response waits for the catalog.
+    /// Responses wait for the catalog only while a server may be reachable.
     servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
     is_sync_stopped: bool,
@@ -94,8 +100,8 @@ enum ServerReachability {
 }
 
 impl LocalRegistry {
-    #[must_use]
     /// `records` are those that the last process left, each with the name of its file.
+    #[must_use]
     pub fn start(settings: Settings, records: Vec<(String, Vec<u8>)>, rng: Rng, now: Instant) -> Self {
         Self::start_with(settings, None, records, rng, now)
     }
@@ -133,6 +139,7 @@ impl LocalRegistry {
         registry
     }
 
+    /// Applies the services and checks of the configuration files.
     fn define(&mut self, now: Instant, services: Vec<ServiceSpec>, checks: Vec<CheckSpec>) {
         for (check, refused) in self.local.define(now, services, checks, &mut self.local_effects) {
             tracing::error!(target: LOG_TARGET, "check {:?} of the configuration is left out: {refused}", &*check);
@@ -150,6 +157,7 @@ impl LocalRegistry {
         self.changed = true;
     }
 
+    /// When [`Self::finish`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
         let response = self.unsynced.first().map(|pending| pending.expires);
@@ -174,7 +182,8 @@ impl LocalRegistry {
         let Change::Drain(drain) = &change else { return self.apply(now, ticket, change) };
         let Some(command) = self.local.drain_command(now, drain) else { return self.apply(now, ticket, change) };
         if self.is_sync_stopped || self.pending_drains.len() >= PENDING_MAX {
-            return self.answers.push((ticket, Err(Refused::DrainUnconfirmed)));
+            self.answers.push((ticket, Err(Refused::DrainUnconfirmed)));
+            return;
         }
         let push = self.sync.submit(now, drain.service_id.folded(), command, Credential::Given(drain.token.clone()));
         self.pending_drains.insert(push, PendingDrain { ticket, change, expires: now + DECISION_TIMEOUT });
@@ -207,6 +216,7 @@ impl LocalRegistry {
         }
     }
 
+    /// Applies a change here: at once, or when it is on disk.
     fn apply(&mut self, now: Instant, ticket: Ticket, change: Change) {
         let service = self.local.service_of(&change);
         match self.local.apply(now, change, &mut self.local_effects) {
@@ -256,7 +266,7 @@ impl LocalRegistry {
         self.answers.extend(self.unsynced.extract_if(.., is_done).map(|pending| (pending.ticket, Ok(()))));
     }
 
-    /// A run of a check has ended.
+    /// Takes the outcome of an [`Effect::Probe`], and responds to the requests that wait for this run.
     pub fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
         let check = self.local.check_of_run(run);
         self.local.outcome(now, run, outcome, &mut self.local_effects);
@@ -291,7 +301,7 @@ impl LocalRegistry {
         }
     }
 
-    /// Sets the time of day.
+    /// Sets the wall clock: the Unix time of `Instant(0)` in ms.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.local.set_wall_clock(unix_ms_at_zero);
     }
@@ -372,7 +382,8 @@ impl LocalRegistry {
         self.sync.set_members(members);
     }
 
-    /// Ends a turn. Returns `true` if what readers see has changed.
+    /// Ends a turn: runs the timers that are due, passes local changes to anti-entropy, and appends the effects of both.
+    /// Returns `true` if what readers see has changed.
     pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> bool {
         if self.local.deadline().is_some_and(|deadline| deadline <= now) {
             self.local.timer(now, &mut self.local_effects);
@@ -418,7 +429,7 @@ impl LocalRegistry {
         changed || has_new_coordinate
     }
 
-    /// Answers to changes that were made or refused, to be sent after the change was published.
+    /// Takes the responses to changes that were made or refused. They must be sent after the change is published.
     pub fn answers(&mut self) -> impl Iterator<Item = Effect> {
         self.answers.drain(..).map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Local(result) })
     }

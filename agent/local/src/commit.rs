@@ -33,6 +33,7 @@ impl Local {
                 if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
                     return Ok(());
                 }
+                // The service was removed while the check's record was being written.
                 effects.push(Effect::Persist { ticket: None, writes: check_removal(&id).into() });
                 Err(Refused::NoSuchServiceForCheck(service))
             }
@@ -103,6 +104,7 @@ impl Local {
         let key = service.id.folded();
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
+        // The id may be spelled in another case now, and readers have it under its exact spelling.
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
         let row = old.filter(|_| is_unchanged).unwrap_or_else(|| Arc::new(service));
         self.exposure.define(&key, Some(&row));
@@ -204,6 +206,7 @@ impl Local {
         true
     }
 
+    /// Stores a check, and marks it as changed if its row or its token differs.
     fn insert_check(&mut self, key: Key, entry: LocalCheck) {
         let service = entry.row.service_id.folded();
         let row = Arc::clone(&entry.row);

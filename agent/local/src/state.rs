@@ -264,7 +264,7 @@ impl Local {
         done
     }
 
-    /// A probe has ended.
+    /// Takes the outcome of a probe, and updates its check's status and output.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome, effects: &mut Vec<Effect>) {
         if let Some(CheckResult { key, status, output }) = self.scheduler.outcome(now, run, outcome) {
             let output = if self.options.discard_output { String::new() } else { output };
@@ -274,6 +274,7 @@ impl Local {
                     let (status, output) = self.damp_flapping(now, &key, status, output);
                     self.set_status(now, &key, status, output, effects);
                 }
+                // The probe could not be made: only the output changes.
                 (None, Some(last)) => self.set_status(now, &key, last, output, effects),
                 (None, None) => {}
             }
@@ -333,6 +334,7 @@ impl Local {
         self.published.checks.invalidate(&row.id);
     }
 
+    /// Marks a service as changed, for readers, anti-entropy and the aliases that mirror it.
     fn touch(&mut self, service: &Key) {
         self.changed = true;
         self.touched.insert(Arc::clone(service));
@@ -341,7 +343,8 @@ impl Local {
         }
     }
 
-    /// Starts the checks that may run, and reports if the view has changed.
+    /// Ends every operation: updates exposed checks and aliases, starts the checks that are due, and reports if the view
+    /// has changed.
     #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
@@ -399,10 +402,11 @@ impl Local {
         }
         // A flapping check is not critical continuously, so the time until deregistration starts again.
         check.critical_since = check.critical_since.map(|_| now);
-        // An instance that refuses connections must not be retained.
-        match is_refusal(&check.row.kind, &output) {
-            true => (worst, format!("{FLAPPING_OUTPUT} Its last result: {}", REFUSALS[0])),
-            false => (worst, FLAPPING_OUTPUT.to_owned()),
+        // The catalog must not retain an instance that refuses connections, and recognizes one by its output.
+        if is_refusal(&check.row.kind, &output) {
+            (worst, format!("{FLAPPING_OUTPUT} Its last result: {}", REFUSALS[0]))
+        } else {
+            (worst, FLAPPING_OUTPUT.to_owned())
         }
     }
 

@@ -143,9 +143,11 @@ pub struct Sync {
     dirty: BTreeSet<Unit>,
     /// Services with local changes that the catalog does not have yet, since when.
     unsynced_since: BTreeMap<Key, Instant>,
+    /// The pushes under way.
     pushes: BTreeMap<SyncTicket, Push>,
     /// Pushes of [`Sync::submit`] that wait for an earlier push of their unit.
     queued: BTreeMap<SyncTicket, Push>,
+    /// The fetch under way, and when it was sent.
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
     applied_during_fetch: Vec<Command>,
@@ -169,7 +171,7 @@ pub struct Sync {
     last_ticket: u64,
 }
 
-/// Checks whose output differs from the catalog's, and when it is pushed.
+/// Checks whose output differs from the catalog's, by the keys of service and check, and when it is pushed.
 #[derive(Debug, Default)]
 struct DelayedOutputs {
     until: BTreeMap<(Key, Key), Instant>,
@@ -290,6 +292,7 @@ impl Sync {
             if !local.checks.contains_key(&check) {
                 self.delayed_outputs.remove(&(Arc::clone(&service), check));
             }
+            // The entry in `until` stays while the check exists: it tells the comparison that the output is due.
             self.dirty.insert(Unit::Service(service));
         }
         if self.next_coordinate_sync.is_some_and(|at| at <= now) {
@@ -308,13 +311,14 @@ impl Sync {
         [full, fetch, push, output, self.next_coordinate_sync].into_iter().flatten().min()
     }
 
-    /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
-    /// refused or failed is ignored, since it is not repeated before the next full sync.
+    /// Whether a service and its checks (the empty key: the node's own checks) have yet to reach the catalog.
+    /// A push that was refused or failed is ignored, since it is not repeated before the next full sync.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
     }
 
+    /// Schedules a full sync after a backoff.
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
         if let Some(delay) = self.retries.fail(backoff_max * interval_factor(self.members), rng) {
             self.schedule_full_sync(now + delay);
@@ -343,6 +347,7 @@ impl Sync {
             effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
         self.send_queued(now, effects);
+        // Taken out for the loop, which needs `self` mutably.
         let Some(remote) = self.remote.take() else { return };
         let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {

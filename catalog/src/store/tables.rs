@@ -59,6 +59,9 @@ macro_rules! field {
 }
 
 /// Every table, in snapshot order. Formats never decrease along it.
+///
+/// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
+/// 10 to 12 with 13, and 13 with 14.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,

@@ -54,6 +54,7 @@ pub(crate) async fn execute<H: Host>(
 
 /// Returns whether the command uses a write permission. The error is the outcome of a denied command.
 fn authorize(store: &Store, command: &Command, caller: &Caller, grant: Grant) -> Result<bool, Outcome> {
+    // `Anyone` may write everything. A verified credential needs no permission, and uses none.
     if grant == Grant::Handler || caller.who == Principal::Anyone {
         return Ok(grant == Grant::Token);
     }

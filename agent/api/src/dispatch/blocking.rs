@@ -28,6 +28,7 @@ pub(super) async fn catch_up<H: Host>(
     blocking: Blocking,
 ) -> Result<bool, Attempt<Reply>> {
     let deadline = host.now() + CATCH_UP_TIMEOUT.min(blocking.wait);
+    // After a restore, the indexes that clients see may be ahead of the log's.
     let log_index =
         |store: &Store| Index(blocking.min_index.0.saturating_sub(store.highest_index().0 - store.index().0));
     let index = log_index(&host.view().store);
@@ -48,6 +49,7 @@ pub(super) async fn wait<H: Host>(
     read: &Read,
     blocking: Blocking,
 ) -> Result<Found, Attempt<Reply>> {
+    // With jitter, as in Consul, so that clients do not all return at once.
     let until = request.begun + blocking.wait + host.rng().span(blocking.wait / 16);
     let is_replicated = matches!(read.subject, Subject::Catalog(_));
     // A direct client gets one early response when the leader is lost. If the view is already outdated when its query

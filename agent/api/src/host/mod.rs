@@ -45,7 +45,7 @@ pub trait Host: Sync {
     /// The time of day as Unix time in ms.
     fn unix_ms(&self) -> u64;
 
-    /// Resolves tokens, and holds the agent's own.
+    /// The resolver from tokens to callers, which also holds the agent's own tokens.
     fn speakers(&self) -> &TokenResolver;
 
     /// A random id that cannot be guessed.
@@ -138,7 +138,7 @@ pub trait Host: Sync {
         std::future::ready(Ok(None))
     }
 
-    /// A view from the client cache, if a subscription keeps it current. With `late`, also one that is outdated.
+    /// The rows of a scope from the client cache, if a subscription keeps them current. With `late`, also outdated ones.
     fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows>;
 
     /// Subscribes the client cache to a view.

@@ -54,16 +54,18 @@ pub struct Machines {
     pub both: Vec<String>,
 }
 
+/// The handler of all routes of the bridge. It sends the request to the leader, where `dispatch/bridge.rs` serves it.
 pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Bridge)) } else { Plan::Leader })
 }
 
+/// Parses the body of a request to start the bridge.
 pub(crate) fn parse_connection(call: &Call) -> Result<Connection, Reply> {
     lictor_base::json::Object::decode(&super::parse_body::<Connection>(call)?).map_err(super::decode_error)
 }
 
-/// A service as a registration has it.
+/// A service as the JSON of a catalog registration.
 pub fn service_json(service: &lictor_catalog::Service) -> serde_json::Value {
     serde_json::json!(super::wire::WireService::of(service).bare())
 }

@@ -144,6 +144,7 @@ impl PeerConnection {
         self.certified_node().or_else(|| Some(&self.hello().filter(has_id)?.name))
     }
 
+    /// Remembers the token with which a client agent has written its node.
     pub(super) fn wrote_node(&self, token: &str) {
         if self.peer == Peer::Client {
             token.clone_into(&mut lock(&self.node_token));

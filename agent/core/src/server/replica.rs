@@ -97,9 +97,11 @@ pub struct Replica {
     admission: Admission,
     reads: Reads,
     clock: Option<LogClock>,
-    /// What is published, and what has changed since.
+    /// The view that is published next.
     view: View,
+    /// What has changed in the store since the last published view.
     touched: BTreeSet<Watch>,
+    /// A snapshot or a restore has replaced the whole store since the last published view.
     store_replaced: bool,
     /// A node was added, changed or removed since the leader's last pass.
     nodes_changed: bool,
@@ -186,7 +188,7 @@ impl Replica {
         self.view.caught_up && self.view.leader.is_some()
     }
 
-    /// Whether nodes have changed since the last call.
+    /// Whether nodes have changed since the last call, which resets the flag.
     pub const fn nodes_changed(&mut self) -> bool {
         std::mem::replace(&mut self.nodes_changed, false)
     }
@@ -218,6 +220,7 @@ impl Replica {
         }
     }
 
+    /// Takes a consensus message from a peer, with the state of the snapshot that it carries, if any.
     pub fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
         self.server_health.hear(from, now);
         match (envelope.needs_state(), state) {
@@ -271,6 +274,7 @@ impl Replica {
         self.server_health.heard_within(peer, SILENT_AFTER / 4, now)
     }
 
+    /// Passes a change of the connection to a peer on to the engine.
     pub fn news(&mut self, peer: EngineId, news: News) {
         self.engine.peer(peer, news);
     }
@@ -283,6 +287,7 @@ impl Replica {
         self.send(envelopes, effects);
     }
 
+    /// The log store could not write a batch.
     pub fn disk_full(&mut self) {
         self.disk.fail();
     }
@@ -293,7 +298,7 @@ impl Replica {
         Some(clock.now_ms(now))
     }
 
-    /// Proposes a command, without a client that waits for its outcome.
+    /// Proposes a command, and returns the index and the id of its entry. For a client, use [`Self::write`].
     pub fn propose(&mut self, command: Command, now: Instant) -> Result<(Index, u64), Unserved> {
         if self.disk.has_failed() || self.writes.len() >= WRITES_MAX {
             return Err(Unserved::Busy);
@@ -423,6 +428,7 @@ impl Replica {
                 self.handle_ready(ready, effects)?;
             }
             self.status = self.engine.status();
+            // Each of these can give the engine more work.
             if !self.begin_compaction() && !self.request_queued_reads(now) && !self.admit_next(now) {
                 break;
             }
@@ -460,6 +466,7 @@ impl Replica {
         !self.reads.in_flight.is_empty()
     }
 
+    /// Carries out one `Ready` of the engine: sends its messages, queues its writes, and applies what is committed.
     fn handle_ready(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         self.send(ready.now, effects);
         let mut state = None;

@@ -42,17 +42,21 @@ struct PeerState {
 
 pub(super) struct Verifier {
     own_id: EngineId,
+    /// Changes with each start and each loss of entries. A peer echoes it to show that its report is more recent.
     nonce: u64,
     integrity: Integrity,
     /// Present while the log is unconfirmed.
     loss: Option<Loss>,
+    /// The last epoch in which this process has led, unless it has lost entries since.
     last_led_epoch: Option<u64>,
     peers: BTreeMap<EngineId, PeerState>,
     /// Voters whose log is gone, so that waiting for them saves nothing.
     replaced_voters: Vec<EngineId>,
+    /// This server's latest digest.
     digest: Option<Digest>,
     schedule: Schedule,
     next_report: Instant,
+    /// When this server stops, once a majority has outvoted it.
     exit_at: Option<Instant>,
 }
 
@@ -77,7 +81,7 @@ impl Verifier {
         self.integrity
     }
 
-    /// Takes what was found out about the log, which has been written up to `epoch`.
+    /// Records whether the log is intact. `epoch` is the latest from which it may have lost entries.
     pub(super) fn set_integrity(&mut self, integrity: Integrity, epoch: u64, now: Instant) {
         self.integrity = integrity;
         self.loss = integrity.is_unconfirmed().then(|| Loss::new(epoch, now));
@@ -101,13 +105,15 @@ impl Verifier {
         self.next_report = Instant(0);
     }
 
-    /// Whether a message may reach the engine.
+    /// Whether a message may reach the engine: not from a peer with a conflicting log, nor for an election that could
+    /// lose committed entries.
     pub(super) fn accepts_message(&self, from: EngineId, envelope: &Envelope, status: &Status) -> bool {
         !self.conflicts_with(from) && (!envelope.is_election() || self.may_elect_with(from, status))
     }
 
     pub(super) fn receive(&mut self, report: ReplicaReport, replica: &mut Replica, now: Instant) {
         let from = report.from;
+        // With a new nonce, the peer has restarted or lost entries, so that what was known about it is void.
         let earlier = self.peers.remove(&from).filter(|peer| peer.report.nonce == report.nonce);
         if from == self.own_id || self.peers.len() >= PEERS_MAX {
             return;
@@ -125,13 +131,14 @@ impl Verifier {
         self.compare_digests();
     }
 
-    /// A peer that has reported lately, and knew of this server's present state then.
+    /// The state of a peer that is *present*: its last report is recent, and echoes this server's nonce.
     fn present_peer(&self, peer: EngineId, now: Instant) -> Option<&PeerState> {
         let is_current =
             |peer: &&PeerState| peer.report.echo == Some(self.nonce) && now.since(peer.received) < ABSENT_AFTER;
         self.peers.get(&peer).filter(is_current)
     }
 
+    /// Whether a voter must be waited for: it does not report, and may still have its log.
     fn is_absent(&self, voter: EngineId, now: Instant) -> bool {
         voter != self.own_id && self.present_peer(voter, now).is_none() && !self.replaced_voters.contains(&voter)
     }
@@ -187,6 +194,7 @@ impl Verifier {
             digest: self.digest,
         };
         let members = status.members.all().map(|member| member.engine).filter(|id| *id != self.own_id);
+        // A server that lags does not know all members, so it also reports to those that report to it.
         let others = self.peers.keys().copied().filter(|id| status.members.node(*id).is_none());
         for to in members.chain(others) {
             let Some(address) = replica.address(to) else { continue };

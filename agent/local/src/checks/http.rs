@@ -12,6 +12,7 @@ pub struct HttpCheck {
     pub url: String,
     /// Empty means GET.
     pub method: String,
+    /// The request headers, each with its values.
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
     pub disable_redirects: bool,

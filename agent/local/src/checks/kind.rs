@@ -46,6 +46,7 @@ pub enum Kind {
         use_tls: bool,
         tls: TlsOptions,
     },
+    /// The name of a service of the operating system's service manager.
     OsService(String),
     Alias {
         node: String,
@@ -56,7 +57,7 @@ pub enum Kind {
         check: Box<Self>,
         pattern: String,
     },
-    /// Only monitors ping.
+    /// An ICMP echo to this host. Only monitors have this kind.
     Ping(String),
 }
 
@@ -86,6 +87,7 @@ impl Kind {
         let disable_redirects = object.boolean("DisableRedirects")?;
         let tcp_tls = object.boolean("TCPUseTLS")?;
         let grpc_tls = object.boolean("GRPCUseTLS")?;
+        // Unlike the others, it defaults to true.
         let h2ping_tls = object.boolean("H2PingUseTLS")? || object.get("H2PingUseTLS").is_none();
         let kind = if !node.is_empty() || !service.is_empty() {
             Self::Alias { node, service }
@@ -127,7 +129,7 @@ impl Kind {
         Ok(Self::Expect { check: Box::new(self), pattern })
     }
 
-    /// The word in `Type`.
+    /// The name of the kind, as a check's field `Type` shows it.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Ttl(_) => "ttl",
@@ -145,7 +147,7 @@ impl Kind {
         }
     }
 
-    /// Why a check of this kind can never pass.
+    /// A mistake in the address or the URL for which this check can never pass.
     pub(super) fn definition_problem(&self) -> Option<&'static str> {
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
@@ -161,9 +163,10 @@ impl Kind {
         if url.is_some_and(|url| !url.contains("://")) {
             return Some("its URL does not begin with http:// or https://");
         }
-        target
-            .is_some_and(|target| !has_port(target) && !target.starts_with(UNIX))
-            .then_some("its address has no port; write host:port")
+        if target.is_some_and(|target| !has_port(target) && !target.starts_with(UNIX)) {
+            return Some("its address has no port; write host:port");
+        }
+        None
     }
 
     /// Whether the agent runs a program for this check, which its configuration must allow.
@@ -179,7 +182,7 @@ impl Kind {
         }
     }
 
-    /// What one run does by itself; `None` for kinds that are not run, and for aliases.
+    /// The probe for one run. `None` for a TTL check, and for an alias, whose probe also needs the check's token.
     pub fn probe(&self, timeout: Duration, output_max: usize) -> Option<Probe> {
         match self {
             Self::Http(check) => Some(check.probe(timeout, output_max)),
@@ -187,7 +190,7 @@ impl Kind {
             Self::Udp(check) => Some(check.probe(timeout)),
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
-                // The slash that begins the service could also be part of a password.
+                // Hide credentials before splitting at the slash that begins the service: a password may contain one too.
                 let target = if target.contains('@') { &without_credentials(target) } else { target };
                 let (address, service) = grpc_target(target);
                 let address = without_credentials(address);
@@ -208,7 +211,7 @@ impl Kind {
         }
     }
 
-    /// What the outcome of a run means; `None` when it means nothing.
+    /// The status and output for the outcome of a run; `None` if the run was cancelled or forbidden.
     pub fn judge(&self, outcome: &Outcome, timeout: Duration) -> Option<Verdict> {
         match outcome {
             Outcome::Stopped | Outcome::Forbidden(_) => return None,
@@ -254,6 +257,7 @@ pub(super) fn grpc_target(target: &str) -> (&str, &str) {
     target.split_once('/').filter(|_| !target.starts_with(UNIX)).unwrap_or((target, ""))
 }
 
+/// Passing with this output if the probe has connected, and otherwise critical.
 fn judge_connection(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
     if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::failure(outcome) }
 }
@@ -261,14 +265,14 @@ fn judge_connection(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict
 /// `Header`: a map of lists; a single string is read as a list of one.
 fn parse_header(object: &Object<'_>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
     let Some(fields) = object.object("Header")? else { return Ok(BTreeMap::new()) };
-    let one = |(name, value): (&str, &Value)| {
+    let entry = |(name, value): (&str, &Value)| {
         let values = match value {
             Value::String(text) => vec![text.clone()],
             _ => fields.strings(name)?,
         };
         Ok((name.to_owned(), values))
     };
-    fields.iter().map(one).collect()
+    fields.iter().map(entry).collect()
 }
 
 #[cfg(test)]

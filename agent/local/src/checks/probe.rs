@@ -111,7 +111,7 @@ pub enum Outcome {
 pub struct Verdict {
     pub status: Status,
     pub output: String,
-    /// Takes effect at once, regardless of the thresholds: a script that hung or could not start.
+    /// Takes effect at once, regardless of the thresholds: a script that hung or could not start, or an alias.
     pub certain: bool,
 }
 
@@ -120,7 +120,7 @@ impl Verdict {
         Self { status, output, certain: false }
     }
 
-    /// An outcome that this kind of probe cannot have: shown in the output, but always critical.
+    /// A critical verdict: for a probe that failed, or for an outcome that its kind cannot have.
     pub(super) fn failure(outcome: &Outcome) -> Self {
         let output = match outcome {
             Outcome::Failed(cause) => cause.clone(),

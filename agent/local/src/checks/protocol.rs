@@ -9,6 +9,7 @@ pub const RESPONSE_MAX: usize = 64 << 10;
 const PATTERN_MAX: usize = 16 << 10;
 /// Maximum length of a pattern, in bytes. Parsing takes about a hundred times as much memory.
 const PATTERN_TEXT_MAX: usize = 4 << 10;
+/// How much of a response is quoted in a check's output, in bytes.
 const QUOTE_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,7 +24,7 @@ pub enum InvalidProtocol {
     Password,
 }
 
-/// What a response shows so far. `None`: more is needed.
+/// The result of a check for the bytes received so far: passing, or critical with a reason. `None` if more are needed.
 pub type Progress = Option<Result<(), String>>;
 
 /// The regular expression of `expect`.
@@ -53,12 +54,12 @@ impl Pattern {
     }
 }
 
-/// The start of a response, escaped for an output.
+/// The start of a response, quoted for a check's output.
 pub fn quote(response: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(response[..response.len().min(QUOTE_MAX)].trim_ascii()))
 }
 
-/// The target of a TCP check whose address has a scheme.
+/// The target of a TCP check whose address is a URL of PostgreSQL or Redis.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Database {
     address: String,
@@ -103,11 +104,12 @@ impl Database {
         self.needs_tls
     }
 
-    /// What precedes a TLS handshake. The server agrees with `S`.
+    /// PostgreSQL's `SSLRequest`, which precedes the TLS handshake. The server agrees with `S`.
     pub fn tls_request(&self) -> Option<&'static [u8]> {
         self.is_postgres.then_some(&[0, 0, 0, 8, 4, 210, 22, 47])
     }
 
+    /// What is sent once connected: a `StartupMessage`, or `PING`.
     pub fn request(&self) -> &[u8] {
         &self.request
     }
@@ -121,10 +123,12 @@ impl Database {
 /// programs, so everything that could be a credential becomes `***`. A usable address still leads to the same target.
 pub(super) fn without_credentials(address: &str) -> String {
     let parsed = Database::parse(address);
+    // Where the part to hide ends; `None` if there is none.
     let end = match &parsed {
         // The check needs the user, and `parse` has refused a password.
         Ok(Some(database)) if database.is_postgres => None,
         Ok(None) if address.starts_with(super::kind::UNIX) => None,
+        // Parameters may hold a password anywhere.
         Ok(None) | Err(_) if address.contains(['?', ';', '=']) => Some(address.len()),
         _ => address.rfind('@'),
     };
@@ -133,8 +137,8 @@ pub(super) fn without_credentials(address: &str) -> String {
     let start =
         address.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map_or(0, |(scheme, _)| scheme.len() + 3);
     // Without its password, an address that is refused for it must not become a usable one.
-    let hidden = if parsed == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
-    format!("{}{hidden}{}", &address[..start], &address[end..])
+    let mask = if parsed == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
+    format!("{}{mask}{}", &address[..start], &address[end..])
 }
 
 /// A `StartupMessage` of protocol 3.0.
@@ -146,6 +150,7 @@ fn startup_message(user: &str, database: &str) -> Vec<u8> {
 
 fn judge_postgres(mut response: &[u8]) -> Progress {
     loop {
+        // A message has a byte for its kind, and a length that includes its own four bytes.
         let (&[kind, length @ ..], rest) = response.split_first_chunk::<5>()?;
         let Some(length) = (u32::from_be_bytes(length) as usize).checked_sub(4).filter(|length| *length < RESPONSE_MAX)
         else {
@@ -154,14 +159,17 @@ fn judge_postgres(mut response: &[u8]) -> Progress {
         let body;
         (body, response) = rest.split_at_checked(length)?;
         match (kind, body) {
-            // A server that trusts the client may still refuse its session.
+            // `AuthenticationOk`, and informational messages. A server that trusts the client may still refuse its session.
             (b'R', [0, 0, 0, 0]) | (b'S' | b'K' | b'N' | b'v', _) => {}
+            // A request for credentials, or `ReadyForQuery`.
             (b'R' | b'Z', _) => return Some(Ok(())),
+            // `ErrorResponse`: field `C` is the SQLSTATE, and `M` the message.
             (b'E', _) => {
                 let field = |tag| {
                     body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[tag])).unwrap_or_default()
                 };
-                // A server that rejects only this user or database serves others.
+                // A server that rejects only this user or database serves others. The SQLSTATEs are those of invalid
+                // authorization, an unknown database, and a missing privilege.
                 let is_serving = matches!(field(b'C'), [b'2', b'8', ..] | b"3D000" | b"42501");
                 let error =
                     || format!("PostgreSQL refuses sessions: {} (SQLSTATE {})", quote(field(b'M')), quote(field(b'C')));
@@ -176,6 +184,7 @@ fn judge_postgres(mut response: &[u8]) -> Progress {
 fn judge_redis(response: &[u8]) -> Progress {
     let line = &response[..response.iter().position(|byte| *byte == b'\n')?];
     Some(match line {
+        // A server that asks for a password is serving.
         _ if line.starts_with(b"+PONG") || line.starts_with(b"-NOAUTH") => Ok(()),
         [b'-', error @ ..] => Err(format!("Redis responds with {}", quote(error))),
         _ => Err("the response is not Redis's".to_owned()),

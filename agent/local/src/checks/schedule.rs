@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Maximum number of runs that begin in a window: 25,000 checks every 10 s, and not all of them at once after a start.
 const STARTS_MAX: u32 = 256;
 const START_WINDOW: Duration = Duration::from_millis(100);
-/// Checks that are due so soon after another start with it. Waking threads costs more than most checks.
+/// When a check starts, so do those that are due within this time. Waking threads costs more than most checks.
 const BATCH_WINDOW: Duration = Duration::from_millis(25);
 /// Maximum number of running processes. Separate from that of sockets, so that hung probes of one sort do not block the
 /// other.
@@ -55,6 +55,7 @@ pub struct CheckResult {
 #[derive(Debug, Default)]
 pub struct Checks {
     scheduled: BTreeMap<Arc<str>, ScheduledCheck>,
+    /// Indexed by [`pool_of`].
     pools: [Pool; 2],
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
     running: BTreeMap<Run, ActiveRun>,
@@ -62,6 +63,7 @@ pub struct Checks {
     /// The checks that have seen a certificate near its end, with the days that are left.
     expiring_certificates: BTreeMap<Arc<str>, u64>,
     last_run: u64,
+    /// When the present [`START_WINDOW`] began, and how many runs have started in it.
     window_start: Instant,
     window_starts: u32,
 }
@@ -81,7 +83,7 @@ enum Phase {
     Blocked,
     /// A TTL check, which expires at this time.
     AwaitingUpdate(Instant),
-    /// A TTL check that has expired, until the next report; an alias.
+    /// No timer: a TTL check that has expired, until its next report, or an alias of a local service.
     Idle,
 }
 
@@ -98,6 +100,7 @@ struct Pool {
     running: usize,
 }
 
+/// The index of the pool: 0 for checks that use a socket, 1 for those that start a process.
 fn pool_of(kind: &Kind) -> usize {
     if kind.is_script() || matches!(kind, Kind::OsService(_)) { 1 } else { 0 }
 }
@@ -136,14 +139,14 @@ impl Checks {
         stop
     }
 
-    /// A check that has just begun has this status, whatever its definition says.
+    /// Sets the status from which the thresholds of a new check count, instead of that of its definition.
     pub(crate) fn start_from(&mut self, key: &str, status: Status) {
         if let Some(check) = self.scheduled.get_mut(key) {
             check.thresholds.start_from(status);
         }
     }
 
-    /// A check that has just begun leaves this status only at a threshold.
+    /// As `start_from`, and a critical check also needs all its successes before it passes.
     #[doc(hidden)]
     pub fn continue_from(&mut self, key: &str, status: Status) {
         if let Some(check) = self.scheduled.get_mut(key) {
@@ -151,7 +154,7 @@ impl Checks {
         }
     }
 
-    /// Names the checked certificate that expires first, if that is soon.
+    /// The condition for the checked certificate that expires first, if that is soon.
     #[doc(hidden)]
     pub fn condition(&self) -> Option<Condition> {
         let (key, days) = self.expiring_certificates.iter().min_by_key(|(_, days)| **days)?;
@@ -192,7 +195,7 @@ impl Checks {
         }
     }
 
-    /// A TTL check was reported: its TTL starts again.
+    /// Takes the heartbeat of a TTL check: its TTL starts again.
     pub fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, check)) = self.scheduled.get_key_value(key) else { return };
         let Kind::Ttl(ttl) = &check.spec.kind else { return };
@@ -219,6 +222,7 @@ impl Checks {
         let delay = if lacking.is_some() { interval.min(RESOURCE_RETRY_DELAY) } else { interval };
         let (next, is_current) = match check.phase {
             Phase::Running(current) if current == run => (now + delay, true),
+            // The cancelled run of the replaced check has ended, so the new one can start.
             Phase::Blocked => (now, false),
             Phase::Running(_) | Phase::Due(_) | Phase::AwaitingUpdate(_) | Phase::Idle => return None,
         };
@@ -255,7 +259,7 @@ impl Checks {
         self.running.get(&run).map(|running| Arc::clone(&running.key))
     }
 
-    /// Makes a check due, unless it is running already. `false` if it is of a kind that is never run.
+    /// Makes a check due now, unless it is running already. `false` if it is of a kind that is never run.
     pub fn hasten(&mut self, now: Instant, key: &Arc<str>) -> bool {
         let Some(check) = self.scheduled.get_mut(key) else { return false };
         match check.phase {
@@ -303,7 +307,7 @@ impl Checks {
         let mut expired = Vec::new();
         while self.ttl_deadlines.first().is_some_and(|(at, _)| *at <= now) {
             let (_, key) = self.ttl_deadlines.pop_first().expect("its first entry was looked at just above");
-            self.scheduled.get_mut(&key).expect("only known checks beat").phase = Phase::Idle;
+            self.scheduled.get_mut(&key).expect("only known checks have a deadline").phase = Phase::Idle;
             expired.push(key);
         }
         expired

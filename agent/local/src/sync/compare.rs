@@ -13,7 +13,7 @@ use lictor_catalog::{Check, Node, NodeCoordinate, Status};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between full syncs while the feature level is too low for the named ports of a service.
+/// Interval between full syncs while the feature level is too low for the named ports of a service.
 const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
 const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);

@@ -33,6 +33,7 @@ impl Sync {
                 let trusts_writes = now < self.trust_writes_until
                     && self.remote.as_ref().is_some_and(|remote| self.is_node_hidden(remote));
                 let remote = match fetched {
+                    // The token cannot read the node, so the empty result says nothing about the agent's writes.
                     FetchResult::Rows(store) if trusts_writes && store.node(&local.node().name).is_none() => {
                         self.remote.take().unwrap_or_default()
                     }

@@ -66,6 +66,7 @@ impl Sync {
                 }
                 let changed = push.unit.key().and_then(|key| self.unsynced_since.remove(&key));
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
+                // The unit may need more writes, or have changed meanwhile.
                 self.dirty.insert(push.unit);
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
                 self.record_push(push.command);

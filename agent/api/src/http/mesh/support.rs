@@ -1,4 +1,5 @@
-//! Finds settings of a valid entry that proxies reject or ignore. Only new writes are checked, never a replay, a restore or replication.
+//! Finds settings of a valid config entry that proxies reject or ignore. Only new writes are checked, never a replay, a
+//! restore or replication.
 
 use crate::call::Reply;
 use lictor_catalog::mesh::{ConfigEntry, Invalid};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// In bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
+/// Maximum length of a regular expression, in bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
 const REGEX_LENGTH_MAX: usize = 64 << 10;
 /// Words in those errors of `regex_lite` that are also errors in RE2.
 const REGEX_ERRORS: [&str; 7] = [
@@ -20,7 +21,9 @@ const REGEX_ERRORS: [&str; 7] = [
     "uncounted repetition",
     "min bigger",
 ];
+/// RE2's limit.
 const REPETITIONS_MAX: u64 = 1000;
+/// Envoy's limit.
 const RING_SIZE_MAX: u64 = 8 << 20;
 /// The keys below which users choose the names.
 const FREE_FORM_KEYS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
@@ -36,9 +39,11 @@ fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is a constant")
 }
 
-/// Visits each field with its key.
+/// Visits each field with its key, recursively, but not below [`FREE_FORM_KEYS`].
 fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
-    value.as_array().into_iter().flatten().for_each(|item| walk(item, visit));
+    for item in value.as_array().into_iter().flatten() {
+        walk(item, visit);
+    }
     for (key, field) in value.as_object().into_iter().flatten() {
         visit(key, field);
         if !FREE_FORM_KEYS.contains(&key.as_str()) {
@@ -51,11 +56,14 @@ fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
 pub(super) fn check(document: &impl Serialize) -> Result<(), Invalid> {
     let mut first = None;
     walk(&json!(document), &mut |key, value| {
-        first = first.take().or_else(|| Some(format!("Envoy would reject {key}: {}", problem(key, value)?)))
+        if first.is_none() {
+            first = problem(key, value).map(|problem| format!("Envoy would reject {key}: {problem}"));
+        }
     });
     first.map_or(Ok(()), |problem| Err(Invalid(problem)))
 }
 
+/// Why Envoy would reject this field, if it would.
 fn problem(key: &str, value: &Value) -> Option<String> {
     match key {
         "PathRegex" | "Regex" if value.as_str()?.len() > REGEX_LENGTH_MAX => {
@@ -80,8 +88,10 @@ fn problem(key: &str, value: &Value) -> Option<String> {
 }
 
 fn regex_problem(pattern: &str) -> Option<String> {
-    // Only RE2 knows this quotation.
-    let pattern = Some(pattern).filter(|pattern| !pattern.contains(r"\Q"))?;
+    // `\Q` quotes text in RE2, but `regex_lite` does not know it, and so cannot judge the pattern.
+    if pattern.contains(r"\Q") {
+        return None;
+    }
     for token in REGEX_TOKEN.captures_iter(pattern) {
         if token.get(1).is_some() {
             return Some("back references are not supported".to_owned());
@@ -90,7 +100,7 @@ fn regex_problem(pattern: &str) -> Option<String> {
             return Some(format!("it has more than {REPETITIONS_MAX} repetitions"));
         }
     }
-    // It is parsed, but not compiled.
+    // With a size limit of 0, the pattern is parsed but not compiled.
     let error = regex_lite::RegexBuilder::new(pattern).size_limit(0).build().err()?.to_string();
     REGEX_ERRORS.iter().any(|words| error.contains(words)).then_some(error)
 }
@@ -112,7 +122,7 @@ fn header_problem(changes: &Value) -> Option<String> {
     })
 }
 
-/// Each host also matches with its listener's port.
+/// Finds a host that two services of a listener have, with or without the listener's port.
 fn duplicate_host_problem(listener: &Value) -> Option<String> {
     let port = format!(":{}", listener["Port"]);
     let mut owners = BTreeMap::new();
@@ -129,7 +139,7 @@ fn duplicate_host_problem(listener: &Value) -> Option<String> {
     None
 }
 
-/// The extensions of this entry that no proxy applies, and whether each therefore denies.
+/// The extensions of this entry that no proxy applies, and whether traffic is denied for the lack of each.
 pub(crate) fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
     let extensions = match entry {
         ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
@@ -147,6 +157,7 @@ pub(crate) fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply 
     reply.with("x-lictor-warning", text)
 }
 
+/// Whether this key holds raw configuration for Envoy (Consul's escape hatches).
 fn is_envoy_override(key: &str) -> bool {
     matches!(
         key,
@@ -163,7 +174,7 @@ fn lacks_authz_service(extension: &Value) -> bool {
     extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
 }
 
-/// The settings that are accepted, but not applied. Valid entries give only ASCII.
+/// Warnings about settings that are accepted, but not applied. For a valid entry they are ASCII, as a header requires.
 pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     use lictor_catalog::mesh::Kind::{
         ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,
@@ -210,6 +221,7 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     };
     let fields = json!(entry);
     walk(&fields, &mut visit);
+    // The first walk skips `Config`, in which some keys have a meaning.
     walk(&fields["Config"], &mut visit);
     warnings.sort_unstable();
     warnings.dedup();

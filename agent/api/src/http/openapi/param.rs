@@ -39,6 +39,7 @@ enum Kind {
     Id,
     Regex,
     Filter,
+    /// `key:value`, or only a key.
     Pair,
     /// In the form that `lock/sequencer` returns.
     Sequencer,
@@ -48,7 +49,7 @@ enum Kind {
     Entry,
 }
 
-/// The booleans that Go accepts, and the empty text.
+/// The booleans that Go accepts, and last the empty text, which only a [`Kind::Switch`] accepts.
 const BOOLEANS: [&str; 13] = ["1", "t", "T", "true", "TRUE", "True", "0", "f", "F", "false", "FALSE", "False", ""];
 
 impl Param {
@@ -73,7 +74,7 @@ impl Param {
     }
 
     /// The parameter in OpenAPI's notation.
-    pub(super) fn to_openapi(&self, location: &str) -> Value {
+    pub(super) fn to_openapi(self, location: &str) -> Value {
         let one = self.kind.schema();
         let schema = if self.repeatable { json!({"type": "array", "items": one}) } else { one };
         let mut parameter =
@@ -165,9 +166,9 @@ const SEQUENCER: Param = Param::new(
 pub const DATACENTER: &[Param] = &[DC, DC_ALIAS];
 /// The datacenter, and whether any server may answer.
 pub const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
-/// How fresh a backup must be.
+/// The consistency mode of a backup.
 pub const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
-/// How fresh a response must be.
+/// The consistency mode of a read.
 pub const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
 pub const BLOCKING: &[Param] = &[INDEX, WAIT];
@@ -193,7 +194,7 @@ pub const KIND: &[Param] = &[Param::new(
 /// Filters the rows of a list.
 pub const FILTER: &[Param] =
     &[Param::new("filter", Filter, "Only rows for which this expression is true.").invalid_status(400)];
-/// Whose check it is.
+/// The node of a check.
 pub const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
 /// Sorts the rows of a list.
@@ -215,7 +216,7 @@ pub const PASSING: &[Param] = &[Param::new(
     "Only instances whose checks all pass, including those of the node, and retained ones.",
 )
 .invalid_status(400)];
-/// Of instances, also the past.
+/// Adds the past statuses of instances.
 pub const HISTORY: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
 pub const PARTIAL: &[Param] = &[Param::new(
     "partial",
@@ -226,7 +227,7 @@ pub(crate) const TARGETS: &[Param] = &[
     Param::new("service", Text, "Only the checks of this service and its nodes."),
     Param::new("node", Text, "Only the checks on this node."),
 ];
-/// Which changes are wanted.
+/// Filters the journal of changes.
 pub const CHANGES: &[Param] = &[
     Param::new("since", Duration, "Only what has changed in this time, as in `10m`.").invalid_status(400),
     Param::new("kind", Word(&["node", "service", "check", "key", "server"]), "Only changes of this kind.")
@@ -240,6 +241,7 @@ pub const CHANGES: &[Param] = &[
 ];
 pub const SEGMENT: &[Param] = &[Param::new("segment", Text, "There are no segments: a named one has no rows.")];
 
+/// For reads of keys.
 pub const KEYS: &[Param] = &[
     RECURSE,
     Param::new("keys", Flag, "Only the names of all keys that begin with this one."),
@@ -262,8 +264,10 @@ pub const KEY_PUT: &[Param] = &[
     SEQUENCER,
 ];
 pub const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER];
+/// Makes a write depend on a lock.
 pub const FENCE: &[Param] = &[SEQUENCER];
 
+/// For the execution of a prepared query.
 pub const EXECUTE: &[Param] = &[
     Param::new("limit", Integer, "Maximum number of instances; no limit unless above 0.").invalid_status(500),
     Param::new("connect", Boolean, "Only instances that a mesh can reach.").invalid_status(400),
@@ -302,6 +306,7 @@ pub const WATCH: &[Param] = &[
     MAX_STALE,
 ];
 
+/// Selects a Raft peer.
 pub const PEER: &[Param] = &[
     DC,
     DC_ALIAS,
@@ -310,6 +315,7 @@ pub const PEER: &[Param] = &[
 ];
 pub const TRANSFER_LEADER: &[Param] =
     &[DC, DC_ALIAS, Param::new("id", Id, "The new leader; by default the best server.").invalid_status(400)];
+/// Check-and-set for autopilot's settings.
 pub const SETTINGS: &[Param] =
     &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
 pub const KEYRING: &[Param] = &[
@@ -329,6 +335,7 @@ pub(in crate::http) const ENTRY_CAS: &[Param] =
         .invalid_status(500)];
 pub(in crate::http) const UPSTREAMS: &[Param] =
     &[Param::new("upstream", Text, "An upstream of the proxy.").repeatable()];
+/// Selects intentions.
 pub const MATCH: &[Param] = &[
     Param::new("by", Word(&["source", "destination"]), "Whether the names are sources or destinations.")
         .required()
@@ -357,6 +364,7 @@ pub const FORCE_LEAVE: &[Param] = &[
     Param::new("prune", Flag, "Forget the member at once."),
     Param::new("wan", Flag, "The name ends with that of the datacenter."),
 ];
+/// For a reload.
 pub const REPORT: &[Param] =
     &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
@@ -379,7 +387,7 @@ pub const REGISTER: &[Param] = &[
     Param::new("token", Text, "Stored with the service, for the agent to register it with."),
 ];
 pub const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
-/// Restrict lists of access control.
+/// Filters the list of tokens.
 pub const TOKENS: &[Param] = &[
     Param::new("policy", Text, "Only tokens that name the policy with this id.").invalid_status(500),
     Param::new("role", Text, "Only tokens with the role of this id.").invalid_status(500),
@@ -387,8 +395,10 @@ pub const TOKENS: &[Param] = &[
     Param::new("servicename", Text, "Only tokens with the permissions of this service."),
 ];
 pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
+/// Filters the list of binding rules.
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
 pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "With the token's effective policies and roles.")];
+/// The access whose decision is to be explained.
 pub const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource, by its word in rules.").required().invalid_status(400),
     Param::new("segment", Text, "Its name."),

@@ -407,7 +407,7 @@ impl From<PolicyTemplate> for WireTemplate {
     }
 }
 
-/// A row by itself.
+/// Encodes one policy, role, token, auth method or binding rule.
 pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
     match &linked.row {
         AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW_SIZE),
@@ -421,7 +421,7 @@ pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
     }
 }
 
-/// What a read of access control found: a row, a list, or the error for a missing one.
+/// Encodes the result of an ACL query: a row, a list, or the error for a missing one.
 pub(super) fn rows(query: &Query, found: &[Linked], pretty: bool) -> Encoded {
     let Query::Acl(query) = query else { return Encoded::no("ACL not found") };
     let one = |missing: &'static str| match found {

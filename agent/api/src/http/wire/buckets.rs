@@ -98,7 +98,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
 
 /// Applies the buckets of a later, partial response to a complete one. `None` unless both have buckets.
 pub(crate) fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
-    // Within a string, the quotes would be escaped.
+    // This cannot occur inside a JSON string, where its quotes would be escaped.
     const START: &str = r#"{"Bucket":""#;
     let mut buckets = BTreeMap::new();
     for body in [whole, changes] {

@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Agents have these responses cached, like Consul's, so they are always a hit.
+/// Consul's agents serve the roots from their cache, so these responses always report a hit.
 const CACHE_HIT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 /// The roots, or the settings of the CA.
@@ -38,6 +38,7 @@ pub(super) fn encode_with(
     match &encoding.form {
         Form::Pem => {
             let mut roots = WireRoots::of(authority, rotation).roots.into_iter().map(|root| root.root_cert);
+            // The active root, the intermediates, then the retired roots.
             let text: String = roots.next().into_iter().chain(intermediates).chain(roots).collect();
             Encoded { content_type: Some("application/pem-certificate-chain"), ..Encoded::json(text.into_bytes()) }
         }

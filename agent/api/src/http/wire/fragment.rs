@@ -14,7 +14,7 @@ use std::ops::Range;
 #[derive(Debug)]
 pub(crate) struct Fragment {
     content: Content,
-    /// Of the text, if the content is compressed.
+    /// The checksum of the uncompressed text, if the content is compressed.
     checksum: Crc,
     pub(crate) hash: u64,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Fragment {
 #[derive(Debug)]
 enum Content {
     New(Bytes),
-    /// In the body that the last join returned.
+    /// This range of the body that the last join returned.
     Joined(Range<usize>),
 }
 
@@ -79,7 +79,7 @@ impl Fragment {
 
         let mut body = Vec::from(previous);
         let length = end + closing.len();
-        // The limits on memory count only the length, so little is spare.
+        // The limits on memory count only the length, so keep little spare capacity.
         let spare = length / 64;
         if length > body.capacity() {
             body.reserve_exact(length + spare - body.len());
@@ -110,7 +110,9 @@ impl Fragment {
 fn shift(body: &mut [u8], moves: impl DoubleEndedIterator<Item = (Range<usize>, usize)> + Clone) {
     let leftwards = moves.clone().filter(|(old, start)| *start < old.start);
     let rightwards = moves.rev().filter(|(old, start)| *start > old.start);
-    leftwards.chain(rightwards).for_each(|(old, start)| body.copy_within(old, start));
+    for (old, start) in leftwards.chain(rightwards) {
+        body.copy_within(old, start);
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use flate2::write::{DeflateEncoder, GzEncoder};
 use flate2::{Compression, Crc};
 use std::io::Write as _;
 
-/// Deflate, no optional fields, unknown system.
+/// The gzip header: deflate, no optional fields, unknown system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 /// A stored block that is empty and ends the stream (RFC 1951 §3.2.4).
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
@@ -52,13 +52,15 @@ impl Framing {
     pub(super) fn text(&mut self, text: &[u8]) -> Vec<u8> {
         let Some(checksum) = &mut self.checksum else { return text.to_vec() };
         checksum.update(text);
-        // A stored block for each.
+        // Each byte becomes a stored block: its header, the length 1 and the complement of that, then the byte.
         text.iter().flat_map(|byte| [0, 1, 0, !1, !0, *byte]).collect()
     }
 
     /// Accounts for a piece with this checksum.
     pub(super) fn add_checksum(&mut self, checksum: &Crc) {
-        self.checksum.iter_mut().for_each(|sum| sum.combine(checksum));
+        if let Some(sum) = &mut self.checksum {
+            sum.combine(checksum);
+        }
     }
 
     pub(super) fn closing(mut self, text: &[u8]) -> Vec<u8> {

@@ -25,8 +25,14 @@ const TOO_LARGE: &str =
 pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
     let matches_filter = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
     let list = |items: &mut dyn Iterator<Item = String>| {
-        let separated = |list: String| if list == "[" { list } else { list + "," };
-        items.filter(matches_filter).fold("[".to_owned(), |list, item| separated(list) + &item) + "]"
+        let mut list = "[".to_owned();
+        for item in items.filter(matches_filter) {
+            if list != "[" {
+                list.push(',');
+            }
+            list.push_str(&item);
+        }
+        list + "]"
     };
     let query = if let Query::Mesh(query) = query { Some(query) } else { None };
     let body = match (rows, query) {
@@ -66,6 +72,7 @@ fn text<T: Serialize>(document: &T) -> String {
     serde_json::to_string(document).expect("the keys of documents are strings")
 }
 
+/// The JSON of a config entry, with its indexes added.
 fn entry(row: &ConfigRow) -> String {
     let fields = row.entry.to_json();
     let fields = fields.strip_suffix('}').unwrap_or_default();

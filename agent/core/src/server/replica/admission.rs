@@ -36,6 +36,7 @@ impl Admission {
 }
 
 impl Replica {
+    /// Proposes a client's command, or queues it if it may change config entries. The ticket is answered with its outcome.
     pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
         let changes_entries = matches!(
             command,
@@ -48,6 +49,7 @@ impl Replica {
         } else if self.admission.queued_bytes >= QUEUED_MAX {
             self.answers.push((ticket, Answer::Unserved(Unserved::Busy)));
         } else {
+            // Encoded only to measure it.
             let entry = Entry { time_ms: 0, id: 0, command };
             let size = entry.encode().len().max(SIZE_MIN);
             self.admission.queued_bytes += size;

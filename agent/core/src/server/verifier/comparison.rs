@@ -3,6 +3,9 @@
 //! Each report names the last committed entry. Two servers that have committed different ones at one index *conflict*, and
 //! ignore each other's consensus messages, so that neither overwrites the other. Besides, the leader has all replicas take
 //! a digest of the same state. A server stops only if a majority agrees against it, so a majority never stops.
+//!
+//! Two cases go unnoticed. A server that needs a snapshot has its data replaced before it is compared. A server that was
+//! killed may not know that its last batch was committed, and lets a leader replace that.
 
 use super::{PeerState, Verifier, voters};
 use crate::report::{Digest, ReplicaReport};
@@ -31,7 +34,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Takes the leader's request, which each of its reports repeats.
+    /// Has the replica take a digest at this log time, once: each report of the leader repeats the time.
     pub(super) fn request_digest(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
         if let Some(time_ms) = time_ms.filter(|_| time_ms != self.time_ms) {
             self.time_ms = Some(time_ms);
@@ -114,7 +117,7 @@ impl Verifier {
     }
 }
 
-/// Whether one of these values, each of another voter, is that of a majority.
+/// Whether a majority of the voters has the same value. Each value comes from a different voter.
 fn has_majority<T: PartialEq>(values: impl Iterator<Item = T>, status: &Status) -> bool {
     let values: Vec<T> = values.collect();
     let count = |value| values.iter().filter(|other| *other == value).count();

@@ -4,6 +4,9 @@
 //! of a server that has led the epoch of the loss or a later one. It is also the longest log of all voters, since a
 //! committed entry is on two disks or more. The server then takes part in elections only with peers that reach the bound, so
 //! each quorum that it belongs to includes one of them. Once its own log reaches the bound, it is confirmed.
+//!
+//! A server cannot detect an older copy of its directory, or writes that a power failure has turned into zeros. Only a
+//! leader that has kept running notices such a loss.
 
 use super::{ABSENT_AFTER, PeerState, Verifier, voters};
 use crate::report::ReplicaReport;
@@ -12,11 +15,13 @@ use lictor_base::time::Instant;
 use lictor_consensus::store::Integrity;
 use lictor_consensus::{EngineId, LogEnd, Status};
 
+/// A possible loss of entries from the end of the log.
 #[derive(Clone, Copy)]
 pub(super) struct Loss {
     /// No entry of a later epoch was lost.
     epoch: u64,
     since: Instant,
+    /// The lowest bound found so far; see the module documentation.
     bound: Option<LogEnd>,
 }
 
@@ -27,13 +32,14 @@ impl Loss {
 }
 
 impl Verifier {
+    /// Whether to exchange election messages with a peer. After a loss, only with the leader or a peer that reaches the bound.
     pub(super) fn may_elect_with(&self, peer: EngineId, status: &Status) -> bool {
         let Some(loss) = self.loss else { return true };
         let end = self.peers.get(&peer).map(|peer| peer.report.end);
         status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
     }
 
-    /// Counts a voter of an earlier release as present, which has just sent a message of an election.
+    /// A voter of an earlier release sends no reports. This makes one up from its election message, so that it is present.
     pub(in crate::server) fn assume_report(&mut self, from: EngineId, end: LogEnd, status: &Status, now: Instant) {
         let voters = voters(status).collect();
         let report = ReplicaReport { from, echo: Some(self.nonce), end, voters, ..ReplicaReport::default() };
@@ -49,6 +55,7 @@ impl Verifier {
     ) -> Result<(), DivergenceError> {
         // After a start, the members are known only once the log is replayed.
         let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
+        // No other voter could have the lost entries.
         if self.integrity == Integrity::Shortened && voters(status).eq([self.own_id]) {
             return Err(DivergenceError::Shortened);
         }
@@ -66,7 +73,7 @@ impl Verifier {
         Ok(())
     }
 
-    /// The end of the longest log, if all voters that it names are present.
+    /// The end of the longest log of any voter. `None` while a voter of that log's configuration is absent.
     fn longest_voter_log(&self, status: &Status, now: Instant) -> Option<LogEnd> {
         let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         // A learner cannot be elected.

@@ -104,9 +104,12 @@ impl<'a> Aggregates<'a> {
     pub(super) fn topology<'s>(&'s self, service: &str, gateway: bool, mesh: &'s query::Summary) -> Topology<'s> {
         let key = &*folded(service);
         let own = self.0.get(key);
-        let dependency_source = |aggregate: &Aggregate<'_>, of: &str| match aggregate.upstreams.contains(of) {
-            true => Some(SOURCE_REGISTRATION),
-            false => aggregate.lookups.contains(of).then_some(SOURCE_OBSERVED),
+        let dependency_source = |aggregate: &Aggregate<'_>, of: &str| {
+            if aggregate.upstreams.contains(of) {
+                Some(SOURCE_REGISTRATION)
+            } else {
+                aggregate.lookups.contains(of).then_some(SOURCE_OBSERVED)
+            }
         };
         let upstreams = self.0.iter().filter_map(|(name, aggregate)| {
             Neighbour::of(aggregate, dependency_source(own?, name)?, Intention::between(service, &aggregate.name, mesh))
