@@ -25,8 +25,9 @@ pub mod ca {
     }
     pub mod authority {
         pub use lictor_api::ca::authority::{
-            Certificate, Holder, Key, certify, certify_agent, generate, generate_root as found, holder, trust_domain,
+            Certificate, Holder, Key, certify, generate, generate_root as found, holder, trust_domain,
         };
+        pub use lictor_api::compat::certify_agent;
     }
     pub mod pem {
         pub use lictor_api::ca::pem::{certificate, key};
@@ -205,11 +206,12 @@ pub mod http {
         }
         pub mod param {
             pub use lictor_api::http::openapi::param::{
-                ANYONE, BACKUP, BLOCK, CHAIN, CHANGES, CONFIRM, EVENT, EVENTS, EXECUTE, EXPANDED, FENCE, FILTER,
-                FORMAT, FRESH, GLOBAL, HASH, HERE, KEY_DELETE, KEY_PUT, KEYRING, KEYS, KIND, LOG, MAINTENANCE, MATCH,
-                MAY_CONNECT, MEMBERS, META, METRICS, NEAR, NOTE, ON, PARTIAL, PASSING, PAST, PEER, PEM, POOLS, PRETTY,
-                Param, READ, REGISTER, REPORT, ROLES, RULES, SEGMENT, SEND_AWAY, SETTINGS, SUCCESSOR, TAG, TOKENS, WAN,
-                WATCH, WHY,
+                ALLOW_STALE as ANYONE, BACKUP, BLOCKING as BLOCK, CHAIN, CHANGES, CHECK_NODE as ON, CONFIRM,
+                CONSISTENCY as FRESH, DATACENTER as HERE, EVENT, EVENTS, EXECUTE, EXPANDED, FENCE, FILTER,
+                FORCE_LEAVE as SEND_AWAY, FORMAT, GLOBAL, HASH, HISTORY as PAST, INTENTION_CHECK as MAY_CONNECT,
+                KEY_DELETE, KEY_PUT, KEYRING, KEYS, KIND, LOCAL_ONLY as POOLS, LOG, MAINTENANCE, MATCH, MEMBERS, META,
+                METRICS, NEAR, NOTE, PARTIAL, PASSING, PEER, PEM, PRETTY, Param, READ, REGISTER, REPORT, ROLES, RULES,
+                SEGMENT, SETTINGS, TAG, TOKENS, TRANSFER_LEADER as SUCCESSOR, WAN, WATCH, WHY,
             };
         }
     }

@@ -12,6 +12,7 @@ pub struct HttpCheck {
     pub url: String,
     /// Empty means GET.
     pub method: String,
+    /// The request headers, each with its values.
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
     pub disable_redirects: bool,
@@ -37,7 +38,7 @@ impl HttpCheck {
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {
-        let Outcome::Answered { code, reason, body } = outcome else { return Verdict::unexpected(outcome) };
+        let Outcome::Answered { code, reason, body } = outcome else { return Verdict::failure(outcome) };
         let status = match code {
             200..=299 => Status::Passing,
             429 => Status::Warning,

@@ -1,4 +1,5 @@
-//! Finds settings of a valid entry that proxies reject or ignore. Only new writes are checked, never a replay, a restore or replication.
+//! Finds settings of a valid config entry that proxies reject or ignore. Only new writes are checked, never a replay, a
+//! restore or replication.
 
 use crate::call::Reply;
 use lictor_catalog::mesh::{ConfigEntry, Invalid};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// In bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
+/// Maximum length of a regular expression, in bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
 const REGEX_LENGTH_MAX: usize = 64 << 10;
 /// Words in those errors of `regex_lite` that are also errors in RE2.
 const REGEX_ERRORS: [&str; 7] = [
@@ -20,10 +21,12 @@ const REGEX_ERRORS: [&str; 7] = [
     "uncounted repetition",
     "min bigger",
 ];
+/// RE2's limit.
 const REPETITIONS_MAX: u64 = 1000;
+/// Envoy's limit.
 const RING_SIZE_MAX: u64 = 8 << 20;
 /// The keys below which users choose the names.
-const FREE_FORM: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
+const FREE_FORM_KEYS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
 
 /// A back reference, another escape, a class, or the upper count of a repetition.
 static REGEX_TOKEN: LazyLock<Regex> =
@@ -36,12 +39,14 @@ fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is a constant")
 }
 
-/// Visits each field with its key.
+/// Visits each field with its key, recursively, but not below [`FREE_FORM_KEYS`].
 fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
-    value.as_array().into_iter().flatten().for_each(|item| walk(item, visit));
+    for item in value.as_array().into_iter().flatten() {
+        walk(item, visit);
+    }
     for (key, field) in value.as_object().into_iter().flatten() {
         visit(key, field);
-        if !FREE_FORM.contains(&key.as_str()) {
+        if !FREE_FORM_KEYS.contains(&key.as_str()) {
             walk(field, visit);
         }
     }
@@ -51,11 +56,14 @@ fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
 pub(super) fn check(document: &impl Serialize) -> Result<(), Invalid> {
     let mut first = None;
     walk(&json!(document), &mut |key, value| {
-        first = first.take().or_else(|| Some(format!("Envoy would reject {key}: {}", problem(key, value)?)))
+        if first.is_none() {
+            first = problem(key, value).map(|problem| format!("Envoy would reject {key}: {problem}"));
+        }
     });
     first.map_or(Ok(()), |problem| Err(Invalid(problem)))
 }
 
+/// Why Envoy would reject this field, if it would.
 fn problem(key: &str, value: &Value) -> Option<String> {
     match key {
         "PathRegex" | "Regex" if value.as_str()?.len() > REGEX_LENGTH_MAX => {
@@ -74,14 +82,16 @@ fn problem(key: &str, value: &Value) -> Option<String> {
             (!(min..=RING_SIZE_MAX).contains(&max))
                 .then(|| format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}"))
         }
-        "Listeners" => value.as_array()?.iter().find_map(shared_host),
+        "Listeners" => value.as_array()?.iter().find_map(duplicate_host_problem),
         _ => None,
     }
 }
 
 fn regex_problem(pattern: &str) -> Option<String> {
-    // Only RE2 knows this quotation.
-    let pattern = Some(pattern).filter(|pattern| !pattern.contains(r"\Q"))?;
+    // `\Q` quotes text in RE2, but `regex_lite` does not know it, and so cannot judge the pattern.
+    if pattern.contains(r"\Q") {
+        return None;
+    }
     for token in REGEX_TOKEN.captures_iter(pattern) {
         if token.get(1).is_some() {
             return Some("back references are not supported".to_owned());
@@ -90,7 +100,7 @@ fn regex_problem(pattern: &str) -> Option<String> {
             return Some(format!("it has more than {REPETITIONS_MAX} repetitions"));
         }
     }
-    // It is parsed, but not compiled.
+    // With a size limit of 0, the pattern is parsed but not compiled.
     let error = regex_lite::RegexBuilder::new(pattern).size_limit(0).build().err()?.to_string();
     REGEX_ERRORS.iter().any(|words| error.contains(words)).then_some(error)
 }
@@ -112,8 +122,8 @@ fn header_problem(changes: &Value) -> Option<String> {
     })
 }
 
-/// Each host also matches with its listener's port.
-fn shared_host(listener: &Value) -> Option<String> {
+/// Finds a host that two services of a listener have, with or without the listener's port.
+fn duplicate_host_problem(listener: &Value) -> Option<String> {
     let port = format!(":{}", listener["Port"]);
     let mut owners = BTreeMap::new();
     for service in listener["Services"].as_array()? {
@@ -129,8 +139,8 @@ fn shared_host(listener: &Value) -> Option<String> {
     None
 }
 
-/// The extensions of this entry that no proxy applies, and whether each therefore denies.
-pub(crate) fn missing_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
+/// The extensions of this entry that no proxy applies, and whether traffic is denied for the lack of each.
+pub(crate) fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
     let extensions = match entry {
         ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
         ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
@@ -140,14 +150,15 @@ pub(crate) fn missing_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&
 }
 
 /// Adds the warnings about a written entry to the response and the log.
-pub(crate) fn warn(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
+pub(crate) fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
     let text = entry.filter(|_| reply.status == 200).map(|entry| warnings(entry).join("; "));
     let Some(text) = text.filter(|text| !text.is_empty()) else { return reply };
     tracing::warn!(entry = entry.map(ConfigEntry::name), "{text}");
     reply.with("x-lictor-warning", text)
 }
 
-fn is_override(key: &str) -> bool {
+/// Whether this key holds raw configuration for Envoy (Consul's escape hatches).
+fn is_envoy_override(key: &str) -> bool {
     matches!(
         key,
         "EnvoyListenerJSON"
@@ -158,12 +169,12 @@ fn is_override(key: &str) -> bool {
     )
 }
 
-fn lacks_server(extension: &Value) -> bool {
+fn lacks_authz_service(extension: &Value) -> bool {
     let arguments = extension["Arguments"].to_string().to_lowercase().replace('_', "");
     extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
 }
 
-/// The settings that are accepted, but not applied. Valid entries give only ASCII.
+/// Warnings about settings that are accepted, but not applied. For a valid entry they are ASCII, as a header requires.
 pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     use lictor_catalog::mesh::Kind::{
         ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,
@@ -180,7 +191,7 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     ) {
         return vec![warning(entry.kind().as_str(), false)];
     }
-    let mut warnings: Vec<_> = missing_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
+    let mut warnings: Vec<_> = unsupported_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
     let mut visit = |key: &str, value: &Value| {
         warnings.push(match (key, value.as_str()) {
             _ if value == false || value == "" => return,
@@ -192,16 +203,16 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
             | ("envoy_bootstrap_json_tpl", _) => warning(key, false),
             ("Providers", _) => warning("JWT", true),
             (_, Some(text))
-                if is_override(key)
+                if is_envoy_override(key)
                     && !serde_json::from_str::<Value>(text).is_ok_and(|message| message["@type"].is_string()) =>
             {
                 format!("{key} is no JSON object with an @type, so Envoy does not get what it configures")
             }
-            ("EnvoyExtensions", _) if value.as_array().into_iter().flatten().any(lacks_server) => {
+            ("EnvoyExtensions", _) if value.as_array().into_iter().flatten().any(lacks_authz_service) => {
                 "builtin/ext-authz has no GrpcService or HttpService, and denies all traffic".to_owned()
             }
             ("Peer", _) => warning(key, true),
-            _ if is_override(key) && key != "envoy_listener_tracing_json" => {
+            _ if is_envoy_override(key) && key != "envoy_listener_tracing_json" => {
                 format!("only Envoy applies {key}; the built-in proxy denies the traffic that it applies to")
             }
             ("Limits", _) if value.get("PassiveHealthCheck").is_some() => warning("Limits.PassiveHealthCheck", false),
@@ -210,6 +221,7 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     };
     let fields = json!(entry);
     walk(&fields, &mut visit);
+    // The first walk skips `Config`, in which some keys have a meaning.
     walk(&fields["Config"], &mut visit);
     warnings.sort_unstable();
     warnings.dedup();

@@ -3,6 +3,9 @@
 //! Each report names the last committed entry. Two servers that have committed different ones at one index *conflict*, and
 //! ignore each other's consensus messages, so that neither overwrites the other. Besides, the leader has all replicas take
 //! a digest of the same state. A server stops only if a majority agrees against it, so a majority never stops.
+//!
+//! Two cases go unnoticed. A server that needs a snapshot has its data replaced before it is compared. A server that was
+//! killed may not know that its last batch was committed, and lets a leader replace that.
 
 use super::{PeerState, Verifier, voters};
 use crate::report::{Digest, ReplicaReport};
@@ -31,8 +34,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Takes the leader's request, which each of its reports repeats.
-    pub(super) fn follow(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
+    /// Has the replica take a digest at this log time, once: each report of the leader repeats the time.
+    pub(super) fn request_digest(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
         if let Some(time_ms) = time_ms.filter(|_| time_ms != self.time_ms) {
             self.time_ms = Some(time_ms);
             replica.request_sample(time_ms, now);
@@ -44,7 +47,7 @@ impl Verifier {
     /// On the leader: requests the next digest if it is due.
     pub(super) fn schedule_digest(&mut self, replica: &mut Replica, now: Instant) {
         let Some(time_ms) = replica.log_time(now + LEAD_TIME).filter(|_| !self.peers.is_empty()) else { return };
-        let mut present = self.peers.keys().filter_map(|peer| self.present(*peer, now));
+        let mut present = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
         let has_changed = self.digest.is_none_or(|digest| digest.index != replica.store().index());
         let schedule = &mut self.schedule;
@@ -57,7 +60,7 @@ impl Verifier {
         if (is_incomplete || has_changed) && schedule.requested.is_none_or(|at| now.since(at) >= interval) {
             schedule.requested = Some(now);
             schedule.retries = schedule.retries.saturating_add(1);
-            schedule.follow(Some(time_ms), replica, now);
+            schedule.request_digest(Some(time_ms), replica, now);
         }
     }
 
@@ -84,7 +87,7 @@ impl Verifier {
     /// Whether the logs of this server and of another must be kept apart.
     pub(in crate::server) fn conflicts_with(&self, other: EngineId) -> bool {
         let conflicts = |peer: &PeerState| peer.conflict.is_some() || peer.report.integrity == Integrity::Diverged;
-        other != self.me && (self.integrity == Integrity::Diverged || self.peers.get(&other).is_some_and(conflicts))
+        other != self.own_id && (self.integrity == Integrity::Diverged || self.peers.get(&other).is_some_and(conflicts))
     }
 
     /// The peers whose data differs from this server's, each with the evidence.
@@ -104,17 +107,17 @@ impl Verifier {
     /// conflicting log.
     pub(super) fn is_outvoted(&self, status: &Status, now: Instant) -> bool {
         let others = || {
-            let reports = voters(status).filter_map(|voter| self.present(voter, now)).map(|peer| &peer.report);
+            let reports = voters(status).filter_map(|voter| self.present_peer(voter, now)).map(|peer| &peer.report);
             reports.filter(|report| report.integrity != Integrity::Diverged)
         };
         let digests = others().filter_map(|report| report.digest);
         let digests = digests.filter(|theirs| self.digest.and_then(|own| own.agrees(*theirs)) == Some(false));
         let leaders = others().filter(|report| self.conflicts_with(report.from)).filter_map(|report| report.leader);
-        has_majority(digests, status) || has_majority(leaders.filter(|leader| *leader != self.me), status)
+        has_majority(digests, status) || has_majority(leaders.filter(|leader| *leader != self.own_id), status)
     }
 }
 
-/// Whether one of these values, each of another voter, is that of a majority.
+/// Whether a majority of the voters has the same value. Each value comes from a different voter.
 fn has_majority<T: PartialEq>(values: impl Iterator<Item = T>, status: &Status) -> bool {
     let values: Vec<T> = values.collect();
     let count = |value| values.iter().filter(|other| *other == value).count();

@@ -4,6 +4,9 @@
 //! of a server that has led the epoch of the loss or a later one. It is also the longest log of all voters, since a
 //! committed entry is on two disks or more. The server then takes part in elections only with peers that reach the bound, so
 //! each quorum that it belongs to includes one of them. Once its own log reaches the bound, it is confirmed.
+//!
+//! A server cannot detect an older copy of its directory, or writes that a power failure has turned into zeros. Only a
+//! leader that has kept running notices such a loss.
 
 use super::{ABSENT_AFTER, PeerState, Verifier, voters};
 use crate::report::ReplicaReport;
@@ -12,11 +15,13 @@ use lictor_base::time::Instant;
 use lictor_consensus::store::Integrity;
 use lictor_consensus::{EngineId, LogEnd, Status};
 
+/// A possible loss of entries from the end of the log.
 #[derive(Clone, Copy)]
 pub(super) struct Loss {
     /// No entry of a later epoch was lost.
     epoch: u64,
     since: Instant,
+    /// The lowest bound found so far; see the module documentation.
     bound: Option<LogEnd>,
 }
 
@@ -27,13 +32,14 @@ impl Loss {
 }
 
 impl Verifier {
+    /// Whether to exchange election messages with a peer. After a loss, only with the leader or a peer that reaches the bound.
     pub(super) fn may_elect_with(&self, peer: EngineId, status: &Status) -> bool {
         let Some(loss) = self.loss else { return true };
         let end = self.peers.get(&peer).map(|peer| peer.report.end);
         status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
     }
 
-    /// Counts a voter of an earlier release as present, which has just sent a message of an election.
+    /// A voter of an earlier release sends no reports. This makes one up from its election message, so that it is present.
     pub(in crate::server) fn assume_report(&mut self, from: EngineId, end: LogEnd, status: &Status, now: Instant) {
         let voters = voters(status).collect();
         let report = ReplicaReport { from, echo: Some(self.nonce), end, voters, ..ReplicaReport::default() };
@@ -49,31 +55,32 @@ impl Verifier {
     ) -> Result<(), DivergenceError> {
         // After a start, the members are known only once the log is replayed.
         let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
-        if self.integrity == Integrity::Shortened && voters(status).eq([self.me]) {
+        // No other voter could have the lost entries.
+        if self.integrity == Integrity::Shortened && voters(status).eq([self.own_id]) {
             return Err(DivergenceError::Shortened);
         }
-        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+        let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         let of_leaders = reports.filter(|report| report.led >= Some(loss.epoch)).map(|report| report.end);
-        loss.bound = of_leaders.chain(self.longest_of_all(status, now)).chain(loss.bound).min();
+        loss.bound = of_leaders.chain(self.longest_voter_log(status, now)).chain(loss.bound).min();
         self.loss = Some(loss);
 
         // A leader of an earlier release sends no reports.
-        let is_silent = |leader| self.present(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
-        let follows = has_caught_up && status.leader.is_some_and(is_silent);
-        if follows || loss.bound.is_some_and(|bound| status.end >= bound) {
+        let is_silent = |leader| self.present_peer(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
+        let follows_silent_leader = has_caught_up && status.leader.is_some_and(is_silent);
+        if follows_silent_leader || loss.bound.is_some_and(|bound| status.end >= bound) {
             self.set_integrity(Integrity::Intact, status.epoch, now);
         }
         Ok(())
     }
 
-    /// The end of the longest log, if all voters that it names are present.
-    fn longest_of_all(&self, status: &Status, now: Instant) -> Option<LogEnd> {
-        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+    /// The end of the longest log of any voter. `None` while a voter of that log's configuration is absent.
+    fn longest_voter_log(&self, status: &Status, now: Instant) -> Option<LogEnd> {
+        let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         // A learner cannot be elected.
-        let votes =
+        let is_voter =
             |report: &&ReplicaReport| status.members.is_voter(report.from) || report.voters.contains(&report.from);
-        let longer = reports.filter(votes).filter(|report| report.end > status.end).max_by_key(|report| report.end);
-        let all = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
-        all.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
+        let longer = reports.filter(is_voter).filter(|report| report.end > status.end).max_by_key(|report| report.end);
+        let voters = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
+        voters.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
     }
 }
