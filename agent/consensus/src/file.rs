@@ -1,7 +1,7 @@
 //! The log store's files; nothing else in `consensus` touches the file system. Locks the database against a second
 //! agent, keeps the files private, and makes a new file's name as durable as its content.
 
-use super::store::{Directory, DisplayPath, OpenError, io_refused, segment_name};
+use super::store::{Directory, DisplayPath, OpenError, io_error, segment_name};
 use crate::os;
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -23,7 +23,7 @@ impl FileBackend {
     /// # Errors
     /// [`OpenError::Locked`] when another agent holds it; otherwise as its variants say.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
-        let refused = |cause| io_refused(path, cause);
+        let refused = |cause| io_error(path, cause);
         let existed = path.try_exists().map_err(refused)?;
         let file = os::private_file_options().read(true).write(true).create(true).truncate(false).open(path);
         let file = file.map_err(refused)?;
@@ -51,7 +51,7 @@ impl FileBackend {
 /// As [`FileBackend::open`].
 pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
     let renamed = std::fs::rename(from, to).and_then(|()| os::sync_directory(directory(to)));
-    renamed.map_err(|cause| io_refused(to, cause))
+    renamed.map_err(|cause| io_error(to, cause))
 }
 
 /// The extension of files that belong to no store any more.
@@ -90,10 +90,10 @@ impl FileDirectory {
     pub fn set_aside(&self) -> Result<usize, OpenError> {
         let numbers = match self.list() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            numbers => numbers.map_err(|cause| io_refused(&self.path, cause))?,
+            numbers => numbers.map_err(|cause| io_error(&self.path, cause))?,
         };
         for file in numbers.iter().map(|number| self.segment(*number)) {
-            orphan(&file).map_err(|cause| io_refused(&file, cause))?;
+            orphan(&file).map_err(|cause| io_error(&file, cause))?;
         }
         Ok(numbers.len())
     }

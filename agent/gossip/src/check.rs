@@ -42,7 +42,7 @@ pub(super) struct Check {
     purpose: CheckPurpose,
     nonce: u64,
     pings: u32,
-    pub(super) is_refused: bool,
+    pub(super) connection_refused: bool,
 }
 
 impl Gossip {
@@ -55,24 +55,24 @@ impl Gossip {
             return false;
         }
         self.last_id += 1;
-        let check = self.last_id;
+        let check_id = self.last_id;
         let nonce = self.rng.number();
-        self.checks.insert(check, Check { target, purpose, nonce, pings: 0, is_refused: false });
+        self.checks.insert(check_id, Check { target, purpose, nonce, pings: 0, connection_refused: false });
         let suspected = match purpose {
             CheckPurpose::Confirm(incarnation) | CheckPurpose::Exited(incarnation) => {
                 Some((target.counter, incarnation))
             }
             CheckPurpose::JoinConflict | CheckPurpose::DuplicateId | CheckPurpose::Rejoin | CheckPurpose::Sweep => None,
         };
-        self.dial(now, target.address, DialPurpose::Check(check), Request::Ping { target: target.id, suspected });
-        self.check_due(now, check);
+        self.dial(now, target.address, DialPurpose::Check(check_id), Request::Ping { target: target.id, suspected });
+        self.check_due(now, check_id);
         true
     }
 
-    pub(super) fn check_due(&mut self, now: Instant, number: u64) {
-        let Some(check) = self.checks.get_mut(&number) else { return };
+    pub(super) fn check_due(&mut self, now: Instant, check_id: u64) {
+        let Some(check) = self.checks.get_mut(&check_id) else { return };
         if check.pings == PINGS {
-            return self.finish_check(now, number, false);
+            return self.finish_check(now, check_id, false);
         }
         check.pings += 1;
         let to = check.target.address;
@@ -81,7 +81,7 @@ impl Gossip {
         if check.purpose == CheckPurpose::Sweep && check.pings > 1 {
             let target = check.target;
             let [probe_number, ..] = check.nonce.to_le_bytes();
-            for _ in 0..self.swim_config.num_indirect_probes.get() {
+            for _ in 0..self.foca_config.num_indirect_probes.get() {
                 if let Some(&relay) = self.probed.get(self.rng.below(self.probed.len() as u64) as usize)
                     && relay.id != target.id
                 {
@@ -90,13 +90,13 @@ impl Gossip {
             }
         }
         self.send_item(to, &wire::write(&ping));
-        self.timers.set(now + PING_PERIOD, Task::Check(number));
+        self.timers.set(now + PING_PERIOD, Task::Check(check_id));
     }
 
     pub(super) fn on_check_pong(&mut self, now: Instant, nonce: u64, from: Identity) {
         let found = self.checks.iter().find(|(_, check)| check.nonce == nonce && check.target.id == from.id);
-        if let Some((&number, _)) = found {
-            self.finish_check(now, number, true);
+        if let Some((&check_id, _)) = found {
+            self.finish_check(now, check_id, true);
         }
     }
 
@@ -107,25 +107,25 @@ impl Gossip {
 
     /// Handles the response to a check's TCP ping. A missing response decides nothing: a firewall may let only UDP
     /// through.
-    pub(super) fn on_check_response(&mut self, now: Instant, number: u64, from: Identity, incarnation: u16) {
-        let Some(check) = self.checks.get(&number).filter(|check| check.target.id == from.id) else { return };
+    pub(super) fn on_check_response(&mut self, now: Instant, check_id: u64, from: Identity, incarnation: u16) {
+        let Some(check) = self.checks.get(&check_id).filter(|check| check.target.id == from.id) else { return };
         if let CheckPurpose::Confirm(suspected) | CheckPurpose::Exited(suspected) = check.purpose
             && incarnation > suspected
         {
             self.mark_alive(now, from, incarnation);
         }
-        self.finish_check(now, number, true);
+        self.finish_check(now, check_id, true);
     }
 
-    fn finish_check(&mut self, now: Instant, number: u64, is_alive: bool) {
-        let Some(Check { target, purpose, is_refused, .. }) = self.checks.remove(&number) else { return };
+    fn finish_check(&mut self, now: Instant, check_id: u64, is_alive: bool) {
+        let Some(Check { target, purpose, connection_refused, .. }) = self.checks.remove(&check_id) else { return };
         match (purpose, is_alive) {
             (CheckPurpose::Confirm(_) | CheckPurpose::Exited(_) | CheckPurpose::Sweep, true)
             | (CheckPurpose::Rejoin, false) => {}
             // The kernel accepts connections for a paused or slow process, which therefore gets its full timeout.
             (CheckPurpose::Exited(incarnation), false) => {
                 let is_confirmed = self.suspicions.get(&target.id).is_some_and(Suspicion::is_confirmed);
-                if is_refused && is_confirmed && self.is_suspect(&target, incarnation) {
+                if connection_refused && is_confirmed && self.is_suspect(&target, incarnation) {
                     self.declare_down(now, target.id);
                 }
             }
@@ -178,7 +178,7 @@ impl Gossip {
     pub(super) fn check_rejoin(&mut self, now: Instant, sender: Identity) -> bool {
         let failed = self.table.get(sender.id).filter(|known| known.state != State::Alive && !known.has_left());
         let is_rejoining = failed.is_some_and(|known| sender.win_addr_conflict(&known.identity));
-        if is_rejoining && self.admits(&sender) {
+        if is_rejoining && self.can_add_member(&sender) {
             self.start_check(now, sender, CheckPurpose::Rejoin);
         }
         is_rejoining

@@ -86,8 +86,8 @@ pub(super) type FocaInstance = Foca<Identity, Codec, SmallRng, NoCustomBroadcast
 /// come out.
 pub struct Gossip {
     pub(super) config: GossipConfig,
-    pub(super) swim_config: foca::Config,
-    pub(super) swim: FocaInstance,
+    pub(super) foca_config: foca::Config,
+    pub(super) foca: FocaInstance,
     /// This agent's incarnation, as in the last packet that foca wrote.
     pub(super) incarnation: u16,
     /// This agent's own name and tags.
@@ -152,11 +152,11 @@ impl Gossip {
         now: Instant,
     ) -> Result<Self, KeyLengthError> {
         let seal = Seal::new(&config.keys, &config.datacenter, &config.label, config.nonce_seed)?;
-        let swim_config = super::swim::config(&config, seal.overhead());
-        let swim_rng = rng.split().generator().clone();
+        let foca_config = super::swim::config(&config, seal.overhead());
+        let foca_rng = rng.split().generator().clone();
         let mut gossip = Self {
-            swim: Foca::new(me, swim_config.clone(), swim_rng, Codec),
-            swim_config,
+            foca: Foca::new(me, foca_config.clone(), foca_rng, Codec),
+            foca_config,
             incarnation: 0,
             meta: NodeMeta { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
             table: Table::default(),
@@ -238,7 +238,7 @@ impl Gossip {
 
     /// The current identity of this agent. Its counter rises whenever the agent rejoins after it was declared dead.
     pub fn me(&self) -> Identity {
-        *self.swim.identity()
+        *self.foca.identity()
     }
 
     /// All known members and this agent, by name; those that failed or left are included until they are reaped.
@@ -296,11 +296,11 @@ impl Gossip {
             Task::ReportList => self.next_report = self.next_report.filter(|at| *at > now),
             // The remaining tasks stop once this agent has begun to leave.
             _ if self.phase != Phase::Present => {}
-            Task::Foca(timer) => self.swim_timer(now, timer),
+            Task::Foca(timer) => self.on_foca_timer(now, timer),
             Task::Gossip => {
                 if self.next_gossip.is_some_and(|at| at <= now) {
                     self.next_gossip = None;
-                    self.drive_foca(now, |swim, effects| swim.gossip(effects));
+                    self.drive_foca(now, |foca, effects| foca.gossip(effects));
                 }
             }
             Task::PushPull => {
@@ -308,8 +308,8 @@ impl Gossip {
                     self.push_pull(now);
                 }
                 // As memberlist does: rarer in large clusters, where each costs more.
-                let stretch = (self.table.live_count().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
-                self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
+                let scale = (self.table.live_count().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
+                self.timers.set(now + self.config.push_pull_period.mul_f64(scale), Task::PushPull);
             }
             Task::Reconnect(step) => {
                 if step == 0 || self.table.live_count() == 0 {
@@ -386,7 +386,7 @@ impl Gossip {
 
     fn gossip_leave(&mut self, now: Instant, rounds: u32) {
         if rounds < LEAVE_ROUNDS && self.table.live_count() > 0 {
-            self.drive_foca(now, |swim, effects| swim.gossip(effects));
+            self.drive_foca(now, |foca, effects| foca.gossip(effects));
             self.timers.set(now + LEAVE_ROUND_INTERVAL, Task::LeaveRound(rounds + 1));
         } else if self.phase == Phase::Leaving {
             self.phase = Phase::Gone;
@@ -437,7 +437,7 @@ impl Gossip {
     pub(super) fn broadcast_meta(&mut self, meta: &NodeMeta) {
         let bytes = wire::write(&Item::NodeMeta(meta.clone()));
         let size_max =
-            self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.swim_config.max_packet_size.get());
+            self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.foca_config.max_packet_size.get());
         if bytes.len() + 2 <= size_max {
             let transmits = self.retransmit_limit();
             self.broadcasts.push(Key::NodeMeta(meta.id), transmits, || bytes);

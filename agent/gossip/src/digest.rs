@@ -20,7 +20,7 @@ const REPAIRS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct DigestState {
-    changed: Instant,
+    last_change: Instant,
     /// The digest of the other members, cached because it takes a pass over all of them.
     others: Option<Digest>,
     /// The digest that came with the last ack.
@@ -36,7 +36,7 @@ pub(super) struct DigestState {
 
 impl DigestState {
     pub(super) const fn note_change(&mut self, now: Instant) {
-        self.changed = now;
+        self.last_change = now;
         self.others = None;
         self.mismatches = 0;
     }
@@ -64,7 +64,7 @@ fn checksum(record: &impl Serialize) -> u32 {
 impl Gossip {
     pub(super) fn digest(&mut self, now: Instant) -> Option<Digest> {
         let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
-        if now.since(self.digests.changed) < settling {
+        if now.since(self.digests.last_change) < settling {
             return None;
         }
         let others = self.digests.others.unwrap_or_else(|| self.digest_of_others());

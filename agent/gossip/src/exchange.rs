@@ -3,7 +3,7 @@
 use super::core::{Gossip, Phase};
 use super::identity::{Identity, WireState};
 use super::lineage::Lineage;
-use super::merge::SLICE;
+use super::merge::SLICE_ROWS;
 use super::output::{DialError, JoinError, Output};
 use super::seal::{Kind, OpenError, Seal};
 use super::table::{Entry, MemberUpdate};
@@ -108,7 +108,7 @@ impl Gossip {
             DialPurpose::Check(check) => match response {
                 Ok(Response::Pong { from, incarnation }) => self.on_check_response(now, check, from, incarnation),
                 Err(JoinError::Dial(DialError::Refused)) => {
-                    self.checks.entry(check).and_modify(|check| check.is_refused = true);
+                    self.checks.entry(check).and_modify(|check| check.connection_refused = true);
                 }
                 _ => {}
             },
@@ -221,7 +221,7 @@ impl Gossip {
                 // A single row means that the sender only lacks this agent's metadata.
                 let wants_all = state.rows.len() > 1;
                 self.merge_request(now, state);
-                Response::State(if wants_all { self.state(now) } else { self.own_row_state(now) })
+                Response::State(if wants_all { self.local_state(now) } else { self.own_row_state(now) })
             }
             Request::PushPullByName { name, state } => {
                 if let Some(refused) = self.pool_mismatch(&state) {
@@ -233,9 +233,9 @@ impl Gossip {
                     return Response::Refused(JoinRefused::NotMe);
                 }
                 self.merge_request(now, state);
-                Response::State(self.state(now))
+                Response::State(self.local_state(now))
             }
-            Request::Link(from) if self.links.contains_key(&from) => Response::State(self.state(now)),
+            Request::Link(from) if self.links.contains_key(&from) => Response::State(self.local_state(now)),
             Request::Link(_) => Response::Refused(JoinRefused::NotMe),
             Request::Ping { target, .. } | Request::Keys { target, .. }
                 if target != self.meta.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
@@ -289,7 +289,7 @@ impl Gossip {
     }
 
     pub(super) fn push_pull_with(&mut self, now: Instant, target: Uuid, address: SocketAddr, is_retry: bool) {
-        let request = Request::PushPull { target, state: self.state(now) };
+        let request = Request::PushPull { target, state: self.local_state(now) };
         self.dial(now, address, DialPurpose::PushPull { target, address, is_retry }, request);
     }
 
@@ -299,7 +299,7 @@ impl Gossip {
         let (Some(entry), Some(meta)) = (self.table.get(former), self.table.metas.get(&former)) else { return };
         let address = entry.identity.address;
         let name = meta.name.clone();
-        let request = Request::PushPullByName { name, state: self.state(now) };
+        let request = Request::PushPullByName { name, state: self.local_state(now) };
         self.dial(now, address, DialPurpose::PushPull { target: former, address, is_retry: true }, request);
     }
 
@@ -311,8 +311,8 @@ impl Gossip {
         }
         let address = entry.identity.address;
         // In a small cluster, a full push/pull costs little more.
-        let is_small = self.table.entries.len() <= SLICE;
-        let state = if is_small { self.state(now) } else { self.own_row_state(now) };
+        let is_small = self.table.entries.len() <= SLICE_ROWS;
+        let state = if is_small { self.local_state(now) } else { self.own_row_state(now) };
         let request = Request::PushPull { target: id, state };
         self.dial(now, address, DialPurpose::PushPull { target: id, address, is_retry: false }, request);
         let delay = Duration::from_secs(2);
@@ -347,7 +347,7 @@ impl Gossip {
     }
 
     /// The full local state for a push/pull, this agent's row first.
-    pub(super) fn state(&self, now: Instant) -> PushPull {
+    pub(super) fn local_state(&self, now: Instant) -> PushPull {
         self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity)))
     }
 

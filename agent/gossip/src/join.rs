@@ -80,7 +80,7 @@ impl Gossip {
 
     pub(super) fn send_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
         // Once in a cluster, send no members: an earlier release would merge them even into another cluster.
-        let state = if self.cluster.lineage.is_some() { self.own_row_state(now) } else { self.state(now) };
+        let state = if self.cluster.lineage.is_some() { self.own_row_state(now) } else { self.local_state(now) };
         let request = Request::Join { name: self.meta.name.clone(), state };
         if !self.dial(now, to, DialPurpose::Join { ticket, to, tries }, request) {
             self.join_done(now, ticket, to, Some(JoinError::TooMany));
@@ -237,14 +237,14 @@ impl Gossip {
                 self.handle_meta(now, meta, true);
             }
         }
-        if !self.admits(&joiner) {
+        if !self.can_add_member(&joiner) {
             return Response::Refused(JoinRefused::Full);
         }
         if let Some(response) = self.check_conflicts(now, name, joiner) {
             return response;
         }
         self.merge_request(now, state);
-        Response::State(self.state(now))
+        Response::State(self.local_state(now))
     }
 
     /// Checks whether a live member has the joiner's ID or name. Returns `None` if the join may proceed.

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Maximum number of rows of a push/pull that one turn merges.
-pub(super) const SLICE: usize = 512;
+pub(super) const SLICE_ROWS: usize = 512;
 /// A joining agent rebroadcasts its first list only up to this length. Doing so helps only members that do not know
 /// each other yet, as when a cluster forms.
 const NEWCOMER_ROWS_MAX: usize = 32;
@@ -30,7 +30,7 @@ pub(super) struct Merge {
     /// False for a large list: other members know it already, and to gossip all of it would take minutes.
     rebroadcast: bool,
     /// The ticket and address of the join that this state responds to.
-    joined: Option<(u64, SocketAddr)>,
+    pending_join: Option<(u64, SocketAddr)>,
 }
 
 impl Merge {
@@ -40,20 +40,20 @@ impl Merge {
 }
 
 impl Gossip {
-    /// Merges remote state, a long list in slices. The join `joined` completes when all of it is merged.
-    pub(super) fn merge(&mut self, now: Instant, state: PushPull, joined: Option<(u64, SocketAddr)>) {
+    /// Merges remote state, a long list in slices. The join `pending_join` completes when all of it is merged.
+    pub(super) fn merge(&mut self, now: Instant, state: PushPull, pending_join: Option<(u64, SocketAddr)>) {
         self.adopt(now, self.lineage_of(&state));
         let PushPull { datacenter: _, label: _, from, mut rows, event_clock, events } = state;
         self.merge_events(event_clock, events);
-        let is_newcomer = joined.is_some() && self.table.live_count() == 0;
-        let rebroadcast = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE };
+        let is_newcomer = pending_join.is_some() && self.table.live_count() == 0;
+        let rebroadcast = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE_ROWS };
         if let Some(at) = rows.iter().position(|row| row.identity.id == self.meta.id) {
             // Handle our own row first: if the sender considers this agent dead, the next message must already refute
             // that.
             let row = rows.swap_remove(at);
             self.merge_own_row(now, &row);
         }
-        let mut merge = Merge { rows: rows.into_iter(), from, rebroadcast, joined };
+        let mut merge = Merge { rows: rows.into_iter(), from, rebroadcast, pending_join };
         self.merge_slice(now, &mut merge);
         if merge.rows.len() == 0 || self.merges.len() >= MERGES_MAX {
             return self.finish_merge(now, &merge);
@@ -90,14 +90,14 @@ impl Gossip {
     }
 
     fn merge_slice(&mut self, now: Instant, merge: &mut Merge) {
-        for row in merge.rows.by_ref().take(SLICE) {
+        for row in merge.rows.by_ref().take(SLICE_ROWS) {
             let rebroadcast = merge.rebroadcast || row.identity == merge.from;
             self.merge_row(now, row, rebroadcast);
         }
     }
 
     fn finish_merge(&mut self, now: Instant, merge: &Merge) {
-        if let Some((ticket, to)) = merge.joined {
+        if let Some((ticket, to)) = merge.pending_join {
             // The command that asked for the join may list the members next.
             self.next_report = None;
             self.join_done(now, ticket, to, None);
@@ -108,26 +108,26 @@ impl Gossip {
     fn merge_row(&mut self, now: Instant, row: Row, rebroadcast: bool) {
         let id = row.identity.id;
         let known = self.table.get(id).map(|entry| (entry.identity, entry.incarnation, entry.is_live()));
-        let down = row.state == WireState::Down;
+        let is_down = row.state == WireState::Down;
         if let Some(meta) = row.meta.as_ref().filter(|meta| self.is_foreign(meta.lineage())) {
-            if meta.has_log() && !down {
+            if meta.has_log() && !is_down {
                 self.symptoms.heard_foreign_server(now);
             }
             return self.handle_meta(now, meta, false);
         }
-        if !self.admits(&row.identity) || (known.is_none() && down && !self.is_worth_keeping(&row)) {
+        if !self.can_add_member(&row.identity) || (known.is_none() && is_down && !self.is_worth_keeping(&row)) {
             return;
         }
         if let Some(meta) = row.meta.as_ref().filter(|meta| meta.id == id) {
             self.handle_meta(now, meta, rebroadcast);
         }
-        if down {
+        if is_down {
             // What `record_down` stores may be new even if the state is not.
             self.dirty.insert(id);
         }
         let update = MemberUpdate::new(row.identity, row.incarnation, row.state.into());
         match known {
-            _ if !down => {
+            _ if !is_down => {
                 self.apply_update(now, update, rebroadcast);
                 self.update_suspicion(now, id);
             }

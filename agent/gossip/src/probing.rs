@@ -17,16 +17,16 @@ pub(super) struct ProbeTracker {
 #[derive(Debug)]
 struct Probe {
     target: Identity,
-    number: u8,
-    at: Instant,
+    probe_number: u8,
+    started_at: Instant,
     is_acked: bool,
     /// Another member was heard meanwhile, or the target's host answered: this agent is not the cause of the silence.
     network_works: bool,
 }
 
 impl ProbeTracker {
-    pub(super) fn start(&mut self, now: Instant, target: Identity, number: u8) {
-        self.current = Some(Probe { target, number, at: now, is_acked: false, network_works: false });
+    pub(super) fn start(&mut self, now: Instant, target: Identity, probe_number: u8) {
+        self.current = Some(Probe { target, probe_number, started_at: now, is_acked: false, network_works: false });
     }
 
     /// Called before foca starts its next probe.
@@ -61,20 +61,20 @@ impl ProbeTracker {
     }
 
     /// The round-trip time, if this is the target's first ack of the current probe.
-    pub(super) fn round_trip(&self, now: Instant, from: &Identity, number: u8) -> Option<Duration> {
-        self.unacked(from).filter(|pending| *pending == number)?;
-        self.current.as_ref().map(|current| now.since(current.at))
+    pub(super) fn round_trip(&self, now: Instant, from: &Identity, probe_number: u8) -> Option<Duration> {
+        self.unacked(from).filter(|pending| *pending == probe_number)?;
+        self.current.as_ref().map(|current| now.since(current.started_at))
     }
 
-    pub(super) fn on_ack(&mut self, number: u8) {
-        if let Some(current) = self.current.as_mut().filter(|current| current.number == number) {
+    pub(super) fn on_ack(&mut self, probe_number: u8) {
+        if let Some(current) = self.current.as_mut().filter(|current| current.probe_number == probe_number) {
             current.is_acked = true;
         }
     }
 
     /// The sequence number of the current probe, if it is of `target` and not yet acknowledged.
     pub(super) fn unacked(&self, target: &Identity) -> Option<u8> {
-        self.current.as_ref().filter(|c| c.target == *target && !c.is_acked).map(|c| c.number)
+        self.current.as_ref().filter(|c| c.target == *target && !c.is_acked).map(|c| c.probe_number)
     }
 
     /// An unhealthy agent probes less often and waits longer for answers.

@@ -50,7 +50,7 @@ pub(super) struct Rekeying {
     /// Members that are still to be asked.
     waiting: Vec<(Uuid, NodeName, SocketAddr)>,
     in_flight: usize,
-    told: Vec<KeyResponse>,
+    responses: Vec<KeyResponse>,
 }
 
 impl Gossip {
@@ -71,13 +71,13 @@ impl Gossip {
     }
 
     fn refuse_rekey(&mut self, ticket: u64, why: KeyringError) {
-        let told = self.own_response(Err(why));
-        self.out.push(Output::Keys { ticket, listed: false, told });
+        let responses = self.own_response(Err(why));
+        self.out.push(Output::Keys { ticket, listed: false, told: responses });
     }
 
     fn start_rekey_phase(&mut self, now: Instant, ticket: u64, order: KeyringOperation, dry_run: bool) {
         let own = self.apply_key_operation(now, self.meta.id, &order, dry_run);
-        let told = self.own_response(own);
+        let responses = self.own_response(own);
         let living = self.table.live().map(|entry| entry.identity);
         let named = living.map(|identity| {
             let name = self
@@ -88,7 +88,7 @@ impl Gossip {
             (identity.id, name, identity.address)
         });
         let waiting = named.collect();
-        self.rekeying.insert(ticket, Rekeying { order, dry_run, since: now, waiting, in_flight: 0, told });
+        self.rekeying.insert(ticket, Rekeying { order, dry_run, since: now, waiting, in_flight: 0, responses });
         self.continue_rekey(now, ticket);
     }
 
@@ -104,12 +104,16 @@ impl Gossip {
             if self.dial(now, address, DialPurpose::Keys { ticket, id, name: name.clone() }, request) {
                 rekeying.in_flight += 1;
             } else {
-                rekeying.told.push(KeyResponse { id, name, keys: Err(KeyResponseError::Silent(JoinError::TooMany)) });
+                rekeying.responses.push(KeyResponse {
+                    id,
+                    name,
+                    keys: Err(KeyResponseError::Silent(JoinError::TooMany)),
+                });
             }
         }
         if rekeying.in_flight > 0 {
             self.rekeying.insert(ticket, rekeying);
-        } else if rekeying.dry_run && rekeying.told.iter().all(|told| told.keys.is_ok()) {
+        } else if rekeying.dry_run && rekeying.responses.iter().all(|response| response.keys.is_ok()) {
             if now.since(rekeying.since) < RESERVATION_TTL / 2 {
                 return self.start_rekey_phase(now, ticket, rekeying.order, false);
             }
@@ -117,7 +121,7 @@ impl Gossip {
             self.refuse_rekey(ticket, KeyringError::Late);
         } else {
             let listed = rekeying.order == KeyringOperation::List;
-            self.out.push(Output::Keys { ticket, listed, told: rekeying.told });
+            self.out.push(Output::Keys { ticket, listed, told: rekeying.responses });
         }
     }
 
@@ -139,7 +143,7 @@ impl Gossip {
             Err(JoinError::Unreadable) => Err(KeyResponseError::Old),
             Err(error) => Err(KeyResponseError::Silent(error)),
         };
-        rekeying.told.push(KeyResponse { id, name, keys });
+        rekeying.responses.push(KeyResponse { id, name, keys });
         self.continue_rekey(now, ticket);
     }
 

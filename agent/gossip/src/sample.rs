@@ -62,7 +62,7 @@ impl Gossip {
     }
 
     fn apply_to_foca(&mut self, now: Instant, update: MemberUpdate) {
-        self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::once(update), false, effects));
+        self.drive_foca(now, |foca, effects| foca.apply_many(std::iter::once(update), false, effects));
     }
 
     /// Makes foca forget a member. It must be declared down first: foca forgets no others.

@@ -28,20 +28,20 @@ use uuid::Uuid;
 /// foca's settings. Its periodic tasks are off: gossip rounds, push/pull and reconnecting to dead members are
 /// implemented here, so that they carry our items, run only when there is something to send, and can use TCP.
 pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
-    let mut swim = foca::Config::simple();
-    swim.probe_period = config.probe_period;
-    swim.probe_rtt = config.probe_timeout;
+    let mut foca_config = foca::Config::simple();
+    foca_config.probe_period = config.probe_period;
+    foca_config.probe_rtt = config.probe_timeout;
     // foca's own updates are never sent: see `append_updates`.
-    swim.max_transmissions = NonZeroU8::MIN;
-    swim.suspect_to_down_after = Duration::from_secs(3600);
+    foca_config.max_transmissions = NonZeroU8::MIN;
+    foca_config.suspect_to_down_after = Duration::from_secs(3600);
     // Members are reaped here, since those that failed and those that left are kept for different times.
-    swim.remove_down_after = None;
+    foca_config.remove_down_after = None;
     // foca would also send this notice to a member that refuted in time; ours is sent only when Down was applied.
-    swim.notify_down_members = false;
+    foca_config.notify_down_members = false;
     // The rest of the packet is kept for our items.
     let size_max = config.packet_size_max.saturating_sub(overhead) * 4 / 7;
-    swim.max_packet_size = NonZeroUsize::new(size_max.max(256)).unwrap_or(NonZeroUsize::MIN);
-    swim
+    foca_config.max_packet_size = NonZeroUsize::new(size_max.max(256)).unwrap_or(NonZeroUsize::MIN);
+    foca_config
 }
 
 /// Collects the effects that foca asks for while it runs.
@@ -49,15 +49,15 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
 pub(super) struct FocaEffects {
     sent: Vec<(Identity, Vec<u8>)>,
     timers: Vec<(Timer<Identity>, Duration)>,
-    active: bool,
-    renewed: bool,
+    became_active: bool,
+    has_new_identity: bool,
 }
 
 impl Runtime<Identity> for FocaEffects {
     fn notify(&mut self, notification: Notification<'_, Identity>) {
         match notification {
-            Notification::Active => self.active = true,
-            Notification::Rejoin(_) => self.renewed = true,
+            Notification::Active => self.became_active = true,
+            Notification::Rejoin(_) => self.has_new_identity = true,
             _ => {}
         }
     }
@@ -78,7 +78,7 @@ impl Gossip {
         F: FnOnce(&mut FocaInstance, &mut FocaEffects) -> Result<(), foca::Error>,
     {
         let mut effects = FocaEffects::default();
-        let is_ok = run(&mut self.swim, &mut effects).is_ok();
+        let is_ok = run(&mut self.foca, &mut effects).is_ok();
         for (to, bytes) in effects.sent {
             self.send_swim(now, &to, &bytes);
         }
@@ -91,13 +91,13 @@ impl Gossip {
                     continue;
                 }
                 // A random first delay keeps members that start together from probing in lockstep.
-                Timer::ProbeRandomMember(_) if effects.active => self.rng.span(after),
+                Timer::ProbeRandomMember(_) if effects.became_active => self.rng.span(after),
                 Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => self.probing.scale_timeout(after),
                 _ => after,
             };
             self.timers.set(now + after, Task::Foca(timer));
         }
-        if effects.renewed {
+        if effects.has_new_identity {
             self.on_new_identity(now);
         }
         is_ok
@@ -109,7 +109,7 @@ impl Gossip {
         self.incarnation = 0;
         self.broadcast_meta(&self.meta.clone());
         // foca would wait for an update before it probes again. An empty batch restarts it at once.
-        self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::empty(), true, effects));
+        self.drive_foca(now, |foca, effects| foca.apply_many(std::iter::empty(), true, effects));
         // This agent was partitioned, so members that it alone declared dead are probably alive. Notify them, so that
         // they refute.
         let unconfirmed = self.table.entries.values().filter(|entry| entry.unconfirmed).map(|entry| entry.identity);
@@ -122,7 +122,7 @@ impl Gossip {
     pub(super) fn raise_counter(&mut self, now: Instant, counter: u64) {
         let Some(counter) = counter.checked_add(1) else { return };
         let next = Identity { counter, ..self.me() };
-        if counter > self.me().counter && self.drive_foca(now, |swim, effects| swim.change_identity(next, effects)) {
+        if counter > self.me().counter && self.drive_foca(now, |foca, effects| foca.change_identity(next, effects)) {
             self.on_new_identity(now);
         }
     }
@@ -169,7 +169,7 @@ impl Gossip {
 
     /// Piggybacks pending updates in foca's format. foca's own would lack the members outside its sample.
     fn append_updates(&mut self, swim: &mut Vec<u8>) {
-        let size_max = self.swim_config.max_packet_size.get();
+        let size_max = self.foca_config.max_packet_size.get();
         let at = swim.len();
         swim.extend([0, 0]);
         let mut count = 0_u16;
@@ -256,7 +256,7 @@ impl Gossip {
         }
         let is_for_us =
             swim.header.dst == me || (swim.header.message == Message::Announce && swim.header.dst.id == me.id);
-        if !is_for_us || !self.admits(&src) {
+        if !is_for_us || !self.can_add_member(&src) {
             return;
         }
         if self.check_rejoin(now, src) {
@@ -317,7 +317,7 @@ impl Gossip {
     pub(super) fn pass_to_foca(&mut self, now: Instant, header: Header<Identity>) -> bool {
         let from = header.src;
         let Ok(bytes) = (SwimMessage { header, updates: Vec::new() }).write() else { return false };
-        let is_ok = self.drive_foca(now, |swim, effects| swim.handle_data(&bytes, effects));
+        let is_ok = self.drive_foca(now, |foca, effects| foca.handle_data(&bytes, effects));
         if !self.is_probed(from.id) {
             // foca adds every sender of a message to its list.
             self.remove_from_foca(now, from);
@@ -332,11 +332,11 @@ impl Gossip {
         if id == self.meta.id {
             // Only foca can refute a suspicion, or rejoin with a new identity.
             if *update.id() == self.me() {
-                self.drive_foca(now, |swim, effects| swim.apply_many(std::iter::once(update), true, effects));
+                self.drive_foca(now, |foca, effects| foca.apply_many(std::iter::once(update), true, effects));
             }
             return;
         }
-        if !self.admits(update.id()) {
+        if !self.can_add_member(update.id()) {
             return;
         }
         if self.is_full() && self.table.get(id).is_none() {
@@ -346,7 +346,7 @@ impl Gossip {
             // Evict several at once, since finding them takes a pass over all members.
             self.remove_members(now, self.table.longest_down(1 + self.config.members_max / 256));
         }
-        let Some(step) = self.table.apply_update(now, &update) else { return };
+        let Some(transition) = self.table.apply_update(now, &update) else { return };
         self.dirty.insert(id);
         if rebroadcast {
             let transmits = self.retransmit_limit();
@@ -354,15 +354,15 @@ impl Gossip {
         } else {
             self.updates.remove(Key::MemberUpdate(id));
         }
-        if step == Transition::WentDown {
+        if transition == Transition::WentDown {
             self.suspicions.remove(&id);
             self.broadcasts.drop_suspicions(id);
         }
-        self.update_sample(now, update, step);
+        self.update_sample(now, update, transition);
     }
 
     /// Whether a member may be added: its network is allowed, it is in no other cluster, and the table has room.
-    pub(super) fn admits(&self, identity: &Identity) -> bool {
+    pub(super) fn can_add_member(&self, identity: &Identity) -> bool {
         self.is_allowed(identity.address)
             && !self.is_excluded(identity)
             && (self.table.live_count() < self.config.members_max || self.table.get(identity.id).is_some())
@@ -550,7 +550,7 @@ impl Gossip {
         self.notify_down(now, identity);
     }
 
-    pub(super) fn swim_timer(&mut self, now: Instant, timer: Timer<Identity>) {
+    pub(super) fn on_foca_timer(&mut self, now: Instant, timer: Timer<Identity>) {
         match &timer {
             Timer::ProbeRandomMember(_) => self.probing.finish(),
             Timer::SendIndirectProbe { probed_id, .. } => {
@@ -564,6 +564,6 @@ impl Gossip {
             }
             _ => {}
         }
-        self.drive_foca(now, |swim, effects| swim.handle_timer(timer, effects));
+        self.drive_foca(now, |foca, effects| foca.handle_timer(timer, effects));
     }
 }

@@ -124,7 +124,7 @@ impl Events {
         if event.time < self.since || self.known.contains_key(&at) {
             return None;
         }
-        self.witness(event.time.saturating_add(1));
+        self.advance_clock(event.time.saturating_add(1));
         if event.time < self.since {
             return None;
         }
@@ -141,7 +141,7 @@ impl Events {
     }
 
     /// Another member's clock has reached `clock`.
-    fn witness(&mut self, clock: u64) {
+    fn advance_clock(&mut self, clock: u64) {
         self.clock = self.clock.max(clock);
         self.since = self.since.max(self.clock.saturating_sub(WINDOW));
         while self.known.first_key_value().is_some_and(|((time, _), _)| *time < self.since) {
@@ -214,12 +214,12 @@ impl Gossip {
     /// Merges the events of a push/pull. An agent that has never known another member ignores the earlier ones.
     pub(super) fn merge_events(&mut self, clock: u64, events: Vec<UserEvent>) {
         if self.table.entries.is_empty() {
-            self.events.witness(clock);
+            self.events.advance_clock(clock);
             self.events.since = self.events.since.max(clock);
         }
         for event in events {
             self.handle_event(event);
         }
-        self.events.witness(clock);
+        self.events.advance_clock(clock);
     }
 }

@@ -117,8 +117,8 @@ impl World {
                 }
             }
             Effect::Wan(effect) => self.apply_wan_effect(node, effect),
-            Effect::Exit(ending) => {
-                let why = match ending {
+            Effect::Exit(reason) => {
+                let why = match reason {
                     ExitReason::Left => "left".to_owned(),
                     ExitReason::Fatal(why) => why,
                 };

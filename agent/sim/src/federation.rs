@@ -72,8 +72,13 @@ impl World {
         let mut world = Self::new(Setup { servers: 0, clients: 0, ..setup });
         for at in 0..datacenters * size {
             let is_server = at % size < servers;
-            let mut node =
-                super::world::machine(&world.setup, at, is_server, if is_server { servers } else { 0 }, &mut world.rng);
+            let mut node = super::world::new_node(
+                &world.setup,
+                at,
+                is_server,
+                if is_server { servers } else { 0 },
+                &mut world.rng,
+            );
             node.datacenter = Some(at / size);
             node.varies_dns = false;
             world.nodes.push(node);

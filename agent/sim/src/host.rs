@@ -65,7 +65,7 @@ pub(super) struct SimHost {
     /// The endpoints as this machine reaches them, if it is a monitor.
     pub(super) network_view: Mutex<crate::net::Net>,
     facts: Arc<Facts>,
-    speakers: TokenResolver,
+    token_resolver: TokenResolver,
     recent: Recent,
     pub(super) state: State,
     pub(super) dependencies: Dependencies,
@@ -106,7 +106,7 @@ impl SimHost {
             wakers: BTreeMap::new(),
             last_id: 0,
         };
-        let speakers = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
+        let token_resolver = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let state = State::new(Options::from_debug(&facts.config), thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::bridge_tests::Link);
@@ -114,7 +114,7 @@ impl SimHost {
         Self {
             network_view: Mutex::default(),
             facts,
-            speakers,
+            token_resolver,
             recent: Recent::default(),
             state,
             dependencies: Dependencies::default(),
@@ -250,7 +250,7 @@ impl Host for SimHost {
     }
 
     fn speakers(&self) -> &TokenResolver {
-        &self.speakers
+        &self.token_resolver
     }
 
     fn secret(&self) -> Uuid {

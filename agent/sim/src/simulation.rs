@@ -155,10 +155,10 @@ impl Simulation {
 
     /// Whether an observation was made on a server with a damaged log store.
     pub fn damaged(&self, seen: &Seen) -> bool {
-        let when = |corruption: &Corruption| {
+        let is_during = |corruption: &Corruption| {
             corruption.since <= seen.at && corruption.emptied.is_none_or(|emptied| seen.at <= emptied)
         };
-        self.corruptions.iter().any(|corruption| corruption.node == seen.node && when(corruption))
+        self.corruptions.iter().any(|corruption| corruption.node == seen.node && is_during(corruption))
     }
 
     /// Records a fault in the trace and in the run's description.
@@ -201,9 +201,9 @@ impl Simulation {
         let mut choice = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
         for fault in FAULTS {
             if choice < fault.weight {
-                let done = (fault.inject)(self);
-                let name = if done { fault.name } else { "heal" };
-                if !done {
+                let is_injected = (fault.inject)(self);
+                let name = if is_injected { fault.name } else { "heal" };
+                if !is_injected {
                     self.note("the network heals and disks have room".to_owned());
                     self.heal();
                 }
@@ -239,13 +239,13 @@ impl Simulation {
 
     /// The `ModifyIndex` in the last response about this key; 0 if there was none, or no value.
     fn last_modify_index(&self, key: &str) -> u64 {
-        let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
+        let mut indexes = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
             (OpKind::Get { key: theirs, .. }, Some((_, OpResult::Found { modified, .. }))) if theirs == key => {
                 Some(*modified)
             }
             _ => None,
         });
-        answers.next().unwrap_or(0)
+        indexes.next().unwrap_or(0)
     }
 
     pub(super) fn service_operation(&mut self, node: usize) -> usize {

@@ -175,7 +175,7 @@ impl World {
         for at in 0..setup.servers + setup.clients {
             let server = at < setup.servers;
             let expect = if server { setup.servers } else { 0 };
-            nodes.push(machine(&setup, at, server, expect, &mut rng));
+            nodes.push(new_node(&setup, at, server, expect, &mut rng));
         }
         Self {
             now: 0,
@@ -237,7 +237,7 @@ impl World {
 
     /// The node that has this address now.
     pub(super) fn node_at(&self, ip: IpAddr) -> Option<usize> {
-        let unmoved = first_owner(ip).filter(|at| self.nodes.get(*at).is_some_and(|node| node.ip == ip));
+        let unmoved = initial_node_at(ip).filter(|at| self.nodes.get(*at).is_some_and(|node| node.ip == ip));
         unmoved.or_else(|| self.nodes.iter().position(|node| node.ip == ip))
     }
 
@@ -254,13 +254,13 @@ impl World {
             }
             let (node, life, event) = entry.remove();
             self.now = self.now.max(when);
-            let at = &self.nodes[node];
-            if life != 0 && at.life != life {
+            let target = &self.nodes[node];
+            if life != 0 && target.life != life {
                 continue;
             }
             // A paused process loses nothing: its events wait until it resumes.
-            if at.paused_until > self.now {
-                let resume = at.paused_until;
+            if target.paused_until > self.now {
+                let resume = target.paused_until;
                 self.schedule_for_process(resume, node, life, event);
                 continue;
             }
@@ -331,14 +331,14 @@ impl World {
     /// Runs one turn of the agent's thread.
     fn run_turn(&mut self, node: usize) {
         let now = self.nodes[node].local_now(self.now);
-        let due = self.now;
+        let world_now = self.now;
         let Some(process) = self.process_mut(node) else { return };
         // An earlier turn replaced this one, which stayed in the queue.
-        if process.turn_at.is_none_or(|turn| turn > due) {
+        if process.turn_at.is_none_or(|turn| turn > world_now) {
             return;
         }
         process.turn_at = None;
-        let _named = tracing::info_span!("turn", node, ms = due / MS).entered();
+        let _span = tracing::info_span!("turn", node, ms = world_now / MS).entered();
         let mut effects = Vec::new();
         for lane in 0..process.inbox.len() {
             while let Some(event) = process.inbox[lane].pop_front() {
@@ -463,7 +463,7 @@ impl World {
     /// Adds a machine, which joins the existing cluster.
     pub fn add(&mut self, server: bool) -> usize {
         let at = self.nodes.len();
-        let node = machine(&self.setup, at, server, 0, &mut self.rng);
+        let node = new_node(&self.setup, at, server, 0, &mut self.rng);
         self.nodes.push(node);
         self.start(at);
         at
@@ -528,9 +528,9 @@ impl World {
     }
 }
 
-pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
-    let whole = 2 * setup.drift + 1;
-    let drift = i64::try_from(rng.below(whole)).unwrap_or(0) - i64::try_from(setup.drift).unwrap_or(0);
+pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
+    let drift_range = 2 * setup.drift + 1;
+    let drift = i64::try_from(rng.below(drift_range)).unwrap_or(0) - i64::try_from(setup.drift).unwrap_or(0);
     Node {
         name: if server { format!("server-{at}") } else { format!("client-{at}") },
         formerly: Vec::new(),
@@ -576,7 +576,7 @@ fn ip(at: usize) -> IpAddr {
 }
 
 /// The inverse of [`ip`].
-fn first_owner(ip: IpAddr) -> Option<usize> {
+fn initial_node_at(ip: IpAddr) -> Option<usize> {
     let IpAddr::V4(ip) = ip else { return None };
     usize::try_from(ip.to_bits().checked_sub(FIRST_IP.to_bits())?).ok()
 }

@@ -95,7 +95,7 @@ impl Paxos {
         // The answer does not wait for the disk, or a slow one would look like a dead server. But it confirms only a
         // ballot that a crash cannot make this server forget.
         let round = if self.promise_is_durable() { heartbeat.round } else { 0 };
-        self.send(from, Body::Heard { round, accepted: self.durably_accepted() });
+        self.send(from, Body::HeartbeatResponse { round, accepted: self.durably_accepted() });
         Ok(())
     }
 }

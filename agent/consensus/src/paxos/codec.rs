@@ -46,7 +46,7 @@ pub(super) struct Configuration {
 
 /// The engine's part of a snapshot: its place in the log, and the configuration there.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Handle {
+pub(crate) struct SnapshotHandle {
     pub(crate) index: u64,
     pub(super) ballot: Ballot,
     pub(super) configuration: Configuration,
@@ -116,17 +116,17 @@ pub(super) enum Body {
 
     Heartbeat(Heartbeat),
     /// The answer to a heartbeat. `accepted` repeats the last `Accepted`, which may have been lost.
-    Heard {
+    HeartbeatResponse {
         round: u64,
         accepted: u64,
     },
-    Leaderless(Standing),
+    Leaderless(ElectionStatus),
     TakeOver,
     ReadIndex {
-        ask: u64,
+        request_id: u64,
     },
-    ReadAt {
-        ask: u64,
+    ReadIndexResponse {
+        request_id: u64,
         index: u64,
     },
 
@@ -138,10 +138,10 @@ pub(super) enum Body {
         suffix: Suffix,
         more: bool,
     },
-    State(Handle),
+    State(SnapshotHandle),
     Probe(u64),
     /// `None`: nothing is lost, the sender is still at work.
-    Echo(Option<u64>),
+    ProbeResponse(Option<u64>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -156,9 +156,9 @@ pub(super) struct Heartbeat {
 
 /// What a server without a leader tells a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Standing {
+pub(super) struct ElectionStatus {
     /// The sender knows that the receiver has no leader either.
-    pub(super) hears: bool,
+    pub(super) is_mutual: bool,
     /// `None` unless the sender could be elected.
     pub(super) rank: Option<Rank>,
 }
@@ -196,7 +196,7 @@ impl Record for Vote {
     }
 }
 
-impl Record for Handle {
+impl Record for SnapshotHandle {
     fn is_sane(&self) -> bool {
         let Configuration { since, ballot, members } = &self.configuration;
         (1..=self.index).contains(since)
@@ -239,7 +239,7 @@ impl Configuration {
     }
 }
 
-impl Handle {
+impl SnapshotHandle {
     pub(super) fn snapshot(&self) -> Snapshot {
         Snapshot { index: Index(self.index), members: self.configuration.members.sorted(), engine: self.encode() }
     }
@@ -268,10 +268,10 @@ impl Body {
             self,
             Self::Accepted { .. }
                 | Self::Heartbeat(_)
-                | Self::Heard { .. }
+                | Self::HeartbeatResponse { .. }
                 | Self::Leaderless(_)
                 | Self::ReadIndex { .. }
-                | Self::ReadAt { .. }
+                | Self::ReadIndexResponse { .. }
                 | Self::State(_)
         )
     }

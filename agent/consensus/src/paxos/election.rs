@@ -9,7 +9,7 @@
 //! full for ever.
 
 use super::Paxos;
-use super::codec::{BALLOT_MAX, Ballot, Body, Header, Rank, Standing};
+use super::codec::{BALLOT_MAX, Ballot, Body, ElectionStatus, Header, Rank};
 use super::proposer::Proposer;
 use crate::Peer;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub(super) struct Election {
     /// Number of its candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
     backoff: u32,
     /// The last announcement of each other member without a leader, with their promise and the tick.
-    others: BTreeMap<Peer, (Standing, Ballot, u64)>,
+    others: BTreeMap<Peer, (ElectionStatus, Ballot, u64)>,
 }
 
 impl Paxos {
@@ -48,16 +48,16 @@ impl Paxos {
         self.proposer.is_none() && self.now >= self.election.due
     }
 
-    pub(super) fn on_leaderless(&mut self, from: Peer, header: Header, standing: Standing) {
+    pub(super) fn on_leaderless(&mut self, from: Peer, header: Header, status: ElectionStatus) {
         if self.configuration.members.node(from).is_none() {
             return;
         }
-        self.election.others.insert(from, (standing, header.ballot, self.now));
+        self.election.others.insert(from, (status, header.ballot, self.now));
         let own = self.log.vote;
         if self.leads() && header.ballot > own.promised {
             // It has promised a proposer that failed, and can follow only a higher ballot.
             self.campaign(header.ballot, Some(own.promised));
-        } else if standing.hears && header.decided > own.decided + LAG_MAX {
+        } else if status.is_mutual && header.decided > own.decided + LAG_MAX {
             self.catch_up_from(from);
         }
     }
@@ -97,7 +97,7 @@ impl Paxos {
         // The others lose their leader at about the same time, and need a moment to announce their ranks.
         let waited = self.election.eligible.is_some_and(|since| now >= since + timeout / 3);
         let others = self.election.others.values();
-        if waited && others.clone().all(|(standing, ..)| standing.rank < rank) {
+        if waited && others.clone().all(|(status, ..)| status.rank < rank) {
             let highest = others.map(|(_, ballot, _)| *ballot).max();
             return self.campaign(highest.unwrap_or(0), None);
         }
@@ -108,8 +108,8 @@ impl Paxos {
         for voter in self.configuration.members.voters.clone() {
             if voter.engine != self.me {
                 // A server that cannot promise must not count towards a candidate's majority.
-                let hears = self.election.others.contains_key(&voter.engine) && !self.is_stalled();
-                self.send(voter.engine, Body::Leaderless(Standing { hears, rank }));
+                let is_mutual = self.election.others.contains_key(&voter.engine) && !self.is_stalled();
+                self.send(voter.engine, Body::Leaderless(ElectionStatus { is_mutual, rank }));
             }
         }
     }
@@ -119,8 +119,8 @@ impl Paxos {
     }
 
     fn is_eligible(&self) -> bool {
-        let hears = |peer| self.election.others.get(&peer).is_some_and(|(standing, ..)| standing.hears);
-        let connected = self.configuration.majority(|peer| peer == self.me || hears(peer));
+        let is_mutual = |peer| self.election.others.get(&peer).is_some_and(|(status, ..)| status.is_mutual);
+        let connected = self.configuration.majority(|peer| peer == self.me || is_mutual(peer));
         let fit = self.configuration.members.is_voter(self.me) && self.disk.is_idle() && !self.learner.is_behind();
         connected && fit
     }

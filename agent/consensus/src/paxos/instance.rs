@@ -5,7 +5,7 @@
 
 use super::codec::{Ballot, Body, Configuration, Entry, Header, Sequence, Suffix};
 use super::log::{Log, pieces};
-use super::storage::Lent;
+use super::storage::LogAdapter;
 use crate::Peer;
 use omnipaxos::ballot_leader_election as theirs;
 use omnipaxos::messages::Message;
@@ -21,8 +21,8 @@ const CONFIGURATION: u32 = 1;
 
 /// See the module documentation.
 pub(super) struct Instance {
-    paxos: OmniPaxos<Entry, Lent>,
-    storage: Lent,
+    paxos: OmniPaxos<Entry, LogAdapter>,
+    storage: LogAdapter,
     configuration: Configuration,
     /// On a proposer: the acceptors whose promise it holds.
     promised: BTreeSet<Peer>,
@@ -59,8 +59,9 @@ impl Instance {
         let nodes = (1..=configuration.members.voters.len() as u64).collect();
         let cluster = ClusterConfig { configuration_id: CONFIGURATION, nodes, flexible_quorum: None };
         let server = ServerConfig { pid: dense(configuration, me)?, buffer_size: 1, ..ServerConfig::default() };
-        let storage = Lent::new(ballot(configuration, log.vote.promised), ballot(configuration, log.vote.accepted));
-        let mut paxos = storage.lend(log, || cluster.build_for_server(server, storage.clone())).ok()?;
+        let storage =
+            LogAdapter::new(ballot(configuration, log.vote.promised), ballot(configuration, log.vote.accepted));
+        let mut paxos = storage.with_log(log, || cluster.build_for_server(server, storage.clone())).ok()?;
         // It would ask all peers to prepare it again; `learner.rs` asks the leader, once that is known.
         paxos.take_outgoing_messages(&mut Vec::new());
         let promised = BTreeSet::new();
@@ -80,7 +81,7 @@ impl Instance {
         let acceptor = Self::acceptor(configuration, me, log);
         log.vote.promised += 1;
         let mut instance = Self { succeeds, ..acceptor? };
-        instance.storage.lend(log, || instance.paxos.try_become_leader());
+        instance.storage.with_log(log, || instance.paxos.try_become_leader());
         Some(instance)
     }
 
@@ -97,7 +98,7 @@ impl Instance {
     /// Only on a proposer in phase 2: anywhere else the crate would silently forward or buffer the entry.
     pub(super) fn propose(&mut self, log: &mut Log, entry: Entry) {
         // It refuses only after a stop sign of its own kind.
-        let _ = self.storage.lend(log, || self.paxos.append(entry));
+        let _ = self.storage.with_log(log, || self.paxos.append(entry));
     }
 
     /// Counts an acceptor's vote for the entries up to `last`.
@@ -123,7 +124,7 @@ impl Instance {
     fn handle(&mut self, log: &mut Log, from: Peer, msg: PaxosMsg<Entry>) {
         let Some(from) = dense(&self.configuration, from) else { return };
         let message = Message::SequencePaxos(PaxosMessage { from, to: self.paxos.get_pid(), msg });
-        self.storage.lend(log, || self.paxos.handle_incoming(message));
+        self.storage.with_log(log, || self.paxos.handle_incoming(message));
     }
 
     fn admit(&mut self, log: &Log, from: Peer, header: Header, body: Body) -> Option<PaxosMsg<Entry>> {

@@ -9,12 +9,12 @@
 //!
 //! # Lost messages
 //!
-//! A server that lacks something and makes no progress sends a `Probe`. The `Echo` travels behind all that the peer has
+//! A server that lacks something and makes no progress sends a `Probe`. The `ProbeResponse` travels behind all that the peer has
 //! sent before, so if there was still no progress, something was lost and is asked for again. A timeout would take a
 //! slow link for a loss, and fill it with repetitions.
 
 use super::Paxos;
-use super::codec::{Body, Handle, Header, Suffix};
+use super::codec::{Body, Header, SnapshotHandle, Suffix};
 use super::log::pieces;
 use crate::{MEMBERS_MAX, Peer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,10 +92,10 @@ impl Paxos {
         self.record_learner_progress(from, header);
         let waits = self.instance.as_ref().is_some_and(|instance| instance.keeps_waiting(from));
         let done = !waits && !self.learner.sending_state.contains(&from);
-        self.send_unless_held(from, Body::Echo(done.then_some(steps)));
+        self.send_unless_held(from, Body::ProbeResponse(done.then_some(steps)));
     }
 
-    pub(super) fn on_echo(&mut self, from: Peer, header: Header, steps: Option<u64>) {
+    pub(super) fn on_probe_response(&mut self, from: Peer, header: Header, steps: Option<u64>) {
         let Some(source) = self.learner.source.as_mut().filter(|source| source.peer == from) else { return };
         source.answered = self.now;
         if steps == Some(self.learner.steps) {
@@ -179,7 +179,7 @@ impl Paxos {
         }
     }
 
-    pub(super) fn on_state(&mut self, from: Peer, header: Header, handle: Handle) {
+    pub(super) fn on_state(&mut self, from: Peer, header: Header, handle: SnapshotHandle) {
         let index = handle.index;
         if index > self.log.vote.decided && !self.is_congested() {
             self.flush();

@@ -1,6 +1,8 @@
 //! Messages from peers and records from disk, at the decoders and in a running engine: see `lictor_agent::malformed`.
 
-use super::codec::{Body, Entry, Handle, Header, Heartbeat, Message, Rank, Record, Standing, Suffix, Value, Vote};
+use super::codec::{
+    Body, ElectionStatus, Entry, Header, Heartbeat, Message, Rank, Record, SnapshotHandle, Suffix, Value, Vote,
+};
 use super::{Paxos, bootstrap};
 use crate::malformed::{Said, deliver, lives_on, members};
 use crate::store::Recovered;
@@ -47,17 +49,17 @@ pub fn envelopes() -> Seeds {
         ("decide", 2, Body::Decide((1, 4))),
         ("prepare_again", 2, Body::PrepareAgain),
         ("heartbeat", 2, Body::Heartbeat(Heartbeat { leads: true, round: 3, last: 4, accepted: 1 })),
-        ("heard", 2, Body::Heard { round: 1, accepted: 2 }),
-        ("leaderless", 2, Body::Leaderless(Standing { hears: true, rank })),
+        ("heard", 2, Body::HeartbeatResponse { round: 1, accepted: 2 }),
+        ("leaderless", 2, Body::Leaderless(ElectionStatus { is_mutual: true, rank })),
         ("take_over", 2, Body::TakeOver),
-        ("read_index", 2, Body::ReadIndex { ask: 7 }),
-        ("read_at", 2, Body::ReadAt { ask: 7, index: 2 }),
+        ("read_index", 2, Body::ReadIndex { request_id: 7 }),
+        ("read_at", 2, Body::ReadIndexResponse { request_id: 7, index: 2 }),
         ("behind", 9, Body::Behind),
         ("fetch", 1, Body::Fetch),
         ("learn", 4, Body::Learn { suffix, more: false }),
         ("state", 9, Body::State(handle())),
         ("probe", 2, Body::Probe(1)),
-        ("echo", 2, Body::Echo(Some(1))),
+        ("echo", 2, Body::ProbeResponse(Some(1))),
     ];
     bodies.map(|(name, decided, body)| (name, sealed(decided, body).encode().to_vec())).into()
 }
@@ -78,7 +80,7 @@ pub fn record(bytes: &[u8]) -> Verdict {
             }
         }
     }
-    let known = reads::<Entry>(bytes) | reads::<Vote>(bytes) | reads::<Handle>(bytes);
+    let known = reads::<Entry>(bytes) | reads::<Vote>(bytes) | reads::<SnapshotHandle>(bytes);
     if known { Ok(()) } else { Err("no record of this format".to_owned()) }
 }
 
@@ -104,9 +106,9 @@ fn entries() -> [Entry; 3] {
     values.map(|value| Entry { ballot: BALLOT, value })
 }
 
-fn handle() -> Handle {
+fn handle() -> SnapshotHandle {
     let configuration = super::Configuration { since: 4, ballot: BALLOT, members: members(2) };
-    Handle { index: 8, ballot: BALLOT, configuration }
+    SnapshotHandle { index: 8, ballot: BALLOT, configuration }
 }
 
 fn sealed(decided: u64, body: Body) -> Envelope {

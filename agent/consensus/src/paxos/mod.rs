@@ -61,7 +61,7 @@ use super::{Algorithm, COMMAND_BYTES_MAX, Content};
 use super::{Batch, Claim, Config, Engine, Envelope, Index, LogEnd, Members, News, Peer, Ready, Refused, Status, raft};
 use acceptor::LeaseGrant;
 use bytes::Bytes;
-use codec::{Ballot, Body, Configuration, Handle, Header, Message, Value};
+use codec::{Ballot, Body, Configuration, Header, Message, SnapshotHandle, Value};
 use disk::Disk;
 use election::Election;
 use instance::Instance;
@@ -78,7 +78,7 @@ pub struct Paxos {
     log: Log,
     disk: Disk,
     /// The last snapshot; at index 0 on a server that waits to be added.
-    snapshot: Handle,
+    snapshot: SnapshotHandle,
     /// The configuration after the last decided stop sign, and the index up to which those were looked for.
     configuration: Configuration,
     scanned: u64,
@@ -132,12 +132,12 @@ impl Engine for Paxos {
         }
     }
 
-    fn read_index(&mut self, ask: u64) -> Result<(), Refused> {
+    fn read_index(&mut self, request_id: u64) -> Result<(), Refused> {
         match self.leader() {
             None => Err(Refused::NotLeader(None)),
-            Some(leader) if leader == self.me => self.queue_read_index(self.me, ask),
+            Some(leader) if leader == self.me => self.queue_read_index(self.me, request_id),
             Some(leader) => {
-                self.send(leader, Body::ReadIndex { ask });
+                self.send(leader, Body::ReadIndex { request_id });
                 Ok(())
             }
         }
@@ -246,8 +246,8 @@ impl Paxos {
             Body::Learn { suffix, more } => self.on_learn(from, header, suffix, more),
             Body::State(handle) => self.on_state(from, header, handle),
             Body::Probe(steps) => self.on_probe(from, header, steps),
-            Body::Echo(steps) => self.on_echo(from, header, steps),
-            Body::ReadAt { ask, index } => self.turn.reads.push((ask, Index(index))),
+            Body::ProbeResponse(steps) => self.on_probe_response(from, header, steps),
+            Body::ReadIndexResponse { request_id, index } => self.turn.reads.push((request_id, Index(index))),
 
             _ if header.configuration > self.configuration.since => self.catch_up_from(from),
             Body::Heartbeat(_) | Body::Leaderless(_) if header.configuration < self.configuration.since => {
@@ -256,9 +256,9 @@ impl Paxos {
             _ if header.configuration < self.configuration.since => {}
 
             Body::Behind => self.on_behind(from, header),
-            Body::Leaderless(standing) => self.on_leaderless(from, header, standing),
-            Body::ReadIndex { ask } if self.leads() && self.has_decided_own() => {
-                return self.queue_read_index(from, ask);
+            Body::Leaderless(status) => self.on_leaderless(from, header, status),
+            Body::ReadIndex { request_id } if self.leads() && self.has_decided_own() => {
+                return self.queue_read_index(from, request_id);
             }
 
             Body::Heartbeat(heartbeat) if of_proposer => return self.on_heartbeat(from, header, heartbeat),
@@ -270,7 +270,7 @@ impl Paxos {
 
             Body::Promise { .. } | Body::PrepareAgain if to_proposer => self.phase_one(from, header, body),
             Body::Accepted { last } if to_proposer => return self.on_follower_response(from, header, 0, last),
-            Body::Heard { round, accepted } if to_proposer => {
+            Body::HeartbeatResponse { round, accepted } if to_proposer => {
                 return self.on_follower_response(from, header, round, accepted);
             }
             _ => {}

@@ -44,7 +44,7 @@ struct Follower {
 struct PendingRead {
     round: u64,
     by: Peer,
-    ask: u64,
+    request_id: u64,
     index: u64,
 }
 
@@ -187,11 +187,16 @@ impl Paxos {
     }
 
     /// Takes a request for a read index.
-    pub(super) fn queue_read_index(&mut self, by: Peer, ask: u64) -> Result<(), Refused> {
+    pub(super) fn queue_read_index(&mut self, by: Peer, request_id: u64) -> Result<(), Refused> {
         let settled = self.has_decided_own();
         let proposer = self.proposer.as_mut().filter(|proposer| settled && proposer.reads.len() < READ_INDEXES_MAX);
         let proposer = proposer.ok_or(Refused::Busy)?;
-        proposer.reads.push_back(PendingRead { round: proposer.round + 1, by, ask, index: self.log.vote.decided });
+        proposer.reads.push_back(PendingRead {
+            round: proposer.round + 1,
+            by,
+            request_id,
+            index: self.log.vote.decided,
+        });
         proposer.heartbeat_due = 0;
         Ok(())
     }
@@ -200,11 +205,11 @@ impl Paxos {
         let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.reads.is_empty()) else { return };
         let confirmed = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.round));
         let count = proposer.reads.partition_point(|read| read.round <= confirmed);
-        for PendingRead { by, ask, index, .. } in proposer.reads.drain(..count).collect::<Vec<_>>() {
+        for PendingRead { by, request_id, index, .. } in proposer.reads.drain(..count).collect::<Vec<_>>() {
             if by == self.me {
-                self.turn.reads.push((ask, Index(index)));
+                self.turn.reads.push((request_id, Index(index)));
             } else {
-                self.send(by, Body::ReadAt { ask, index });
+                self.send(by, Body::ReadIndexResponse { request_id, index });
             }
         }
     }

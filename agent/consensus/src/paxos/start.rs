@@ -1,6 +1,6 @@
 //! Starting a Paxos engine: from what the log store recovered, or as one of the first servers of a new cluster.
 
-use super::codec::{Configuration, Entry, Handle, Record as _, Vote};
+use super::codec::{Configuration, Entry, Record as _, SnapshotHandle, Vote};
 use super::disk::{Content, Disk};
 use super::{Election, Instance, Learner, LeaseGrant, Log, Paxos};
 use crate::store::Recovered;
@@ -10,7 +10,7 @@ use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
 /// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
 pub(crate) fn bootstrap(members: &Members) -> Snapshot {
     let configuration = Configuration { since: 1, ballot: 1, members: members.sorted() };
-    Handle { index: 1, ballot: 1, configuration }.snapshot()
+    SnapshotHandle { index: 1, ballot: 1, configuration }.snapshot()
 }
 
 impl Paxos {
@@ -21,8 +21,8 @@ impl Paxos {
     /// # Errors
     /// [`RecoverError`] when the parts do not fit together.
     pub fn new(found: &Recovered, config: Config) -> Result<Self, RecoverError> {
-        let snapshot = found.snapshot.as_ref().map(|snapshot| Handle::decode(&snapshot.engine));
-        let snapshot = snapshot.unwrap_or_else(|| Some(Handle::default())).ok_or(RecoverError::Snapshot)?;
+        let snapshot = found.snapshot.as_ref().map(|snapshot| SnapshotHandle::decode(&snapshot.engine));
+        let snapshot = snapshot.unwrap_or_else(|| Some(SnapshotHandle::default())).ok_or(RecoverError::Snapshot)?;
         let mut log = log(found, &snapshot)?;
         let configuration = log.configuration_after(snapshot.index).unwrap_or_else(|| snapshot.configuration.clone());
         let mut paxos = Self {
@@ -56,7 +56,7 @@ impl Paxos {
     }
 }
 
-fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
+fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError> {
     let vote = found.vote.as_deref().map_or_else(|| Some(Vote::default()), Vote::decode).ok_or(RecoverError::Vote)?;
     let vote = Vote { promised: vote.promised.max(snapshot.ballot), decided: vote.decided.max(snapshot.index), ..vote };
     // This server does not need what the snapshot covers, so everything up to the last unreadable entry is left out.

@@ -16,19 +16,19 @@ impl omnipaxos::storage::Entry for Entry {
 
 /// The crate owns its storage and has no accessor for it, so the log is put in here for the time of each call.
 #[derive(Clone)]
-pub(super) struct Lent {
+pub(super) struct LogAdapter {
     log: Arc<Mutex<Log>>,
     /// The vote in the crate's terms. It is read once, at the start of an instance.
     promised: Ballot,
     accepted: Ballot,
 }
 
-impl Lent {
+impl LogAdapter {
     pub(super) fn new(promised: Ballot, accepted: Ballot) -> Self {
         Self { log: Arc::default(), promised, accepted }
     }
 
-    pub(super) fn lend<T>(&self, log: &mut Log, call: impl FnOnce() -> T) -> T {
+    pub(super) fn with_log<T>(&self, log: &mut Log, call: impl FnOnce() -> T) -> T {
         std::mem::swap(log, &mut self.log());
         let result = call();
         std::mem::swap(log, &mut self.log());
@@ -59,7 +59,7 @@ impl Lent {
     }
 }
 
-impl Storage<Entry> for Lent {
+impl Storage<Entry> for LogAdapter {
     fn write_atomically(&mut self, operations: Vec<StorageOp<Entry>>) -> StorageResult<()> {
         operations.into_iter().try_for_each(|operation| self.write(operation))?;
         // The crate believes the decided index of a peer without a check.

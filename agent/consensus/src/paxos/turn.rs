@@ -1,7 +1,7 @@
 //! One turn of the engine: what is sent, stored and applied, in an order that keeps it safe.
 
 use super::Paxos;
-use super::codec::{Body, Handle, Header, Message, Record as _, Value, Vote};
+use super::codec::{Body, Header, Message, Record as _, SnapshotHandle, Value, Vote};
 use super::disk::{self, Queued};
 use super::log::Log;
 use crate::{Batch, Committed, Content, Envelope, Index, Peer, Ready, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX, Write};
@@ -64,7 +64,7 @@ impl Paxos {
     }
 
     /// Replaces the log with a peer's state.
-    pub(super) fn install(&mut self, handle: Handle) {
+    pub(super) fn install(&mut self, handle: SnapshotHandle) {
         self.log = Log::new(self.log.vote, handle.index, handle.ballot, Vec::new());
         self.delivered = handle.index;
         // A turn has one state, and this one covers any other.
@@ -77,7 +77,7 @@ impl Paxos {
     pub(super) fn take_snapshot(&mut self, index: u64) {
         let fits = self.snapshot.index < index && (self.configuration.since..=self.applied).contains(&index);
         let Some(ballot) = self.log.ballot(index).filter(|_| fits) else { return };
-        self.snapshot = Handle { index, ballot, configuration: self.configuration.clone() };
+        self.snapshot = SnapshotHandle { index, ballot, configuration: self.configuration.clone() };
         let sizes = self.log.between(0, index).rev().map(|(_, entry)| entry.cost());
         self.freeable = index - self.trailing.count(index, &sizes) as u64;
         self.turn.store = vec![Write::Compact(self.snapshot.snapshot()), Write::Forget(self.freeable)];

@@ -60,9 +60,9 @@ impl Raft {
     /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
     /// it yet: in an election it would look for the entries in between, and panic.
     #[doc(hidden)]
-    pub fn installs(&self) -> bool {
+    pub fn is_installing_snapshot(&self) -> bool {
         self.node.raft.raft_log.unstable_snapshot().is_some()
-            || self.queued.iter().any(|queued| queued.installed.is_some())
+            || self.pending_batches.iter().any(|pending| pending.installed.is_some())
     }
 
     /// Whether this server may not stand for election before its disk is done: while it installs a snapshot, and while its own
@@ -71,7 +71,7 @@ impl Raft {
     pub(super) fn must_wait_for_disk(&self) -> bool {
         let log = &self.node.raft.raft_log;
         self.node.raft.state != StateRole::Leader
-            && (self.installs() || (self.is_only_voter() && log.persisted != log.last_index()))
+            && (self.is_installing_snapshot() || (self.is_only_voter() && log.persisted != log.last_index()))
     }
 
     /// Whether a tick does not count towards the election timeout. While a candidate's own vote is being written to
@@ -98,7 +98,7 @@ impl Raft {
 
     /// Whether a term or a vote of this server is on its way to the disk.
     fn has_unsynced_vote(&self) -> bool {
-        self.queued.iter().any(|queued| queued.has_unsynced_vote)
+        self.pending_batches.iter().any(|pending| pending.has_unsynced_vote)
     }
 
     /// After a tick. `waited`: this server was awaiting votes before it.

@@ -23,13 +23,13 @@ use lictor_base::rng::Rng;
 use raft::eraftpb as pb;
 use raft::{RawNode, SnapshotStatus, StateRole};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use storage::Memory;
+use storage::MemoryStorage;
 
 /// One Raft server. See [`Engine`] for the calls.
 pub struct Raft {
     id: u64,
     #[doc(hidden)]
-    pub node: RawNode<Memory>,
+    pub node: RawNode<MemoryStorage>,
     rng: Rng,
     config: Config,
     /// The election timeout in force, and the role and the term for which it was chosen.
@@ -45,13 +45,13 @@ pub struct Raft {
     /// The last index that was returned to the host to apply.
     delivered: u64,
     /// Batches given out and not reported as stored.
-    queued: VecDeque<PendingBatch>,
+    pending_batches: VecDeque<PendingBatch>,
     batch: u64,
-    /// Bytes of entries in `queued`.
+    /// Bytes of entries in `pending_batches`.
     unwritten_bytes: usize,
-    written: Vote,
+    written_vote: Vote,
     /// The last vote record that is known to be on disk.
-    durable: Vote,
+    durable_vote: Vote,
     compaction: Option<Handle>,
     /// The log store may discard the records before this index.
     discarded_before: u64,
@@ -79,7 +79,7 @@ enum Delivery {
 #[derive(Default)]
 struct PendingBatch {
     batch: u64,
-    number: Option<u64>,
+    ready_number: Option<u64>,
     sync: bool,
     /// The vote record once this batch is written.
     vote: Vote,
@@ -93,7 +93,7 @@ struct PendingBatch {
 
 impl Engine for Raft {
     fn tick(&mut self) {
-        self.node.mut_store().free_some();
+        self.node.mut_store().free_forgotten();
         self.node.mut_store().trailing.tick();
         self.ticks += 1;
         self.vote_ban_ticks = self.vote_ban_ticks.saturating_sub(1);
@@ -187,7 +187,7 @@ impl Engine for Raft {
         if !self.node.raft.commit_to_current_term() {
             return Err(Refused::Busy);
         }
-        let (changes, names) = self.difference(members)?;
+        let (changes, names) = self.membership_changes(members)?;
         let change = Change::new(changes, &names).into_engine().map_err(|codec::Malformed| Refused::Malformed)?;
         let proposed = self.node.propose_conf_change(Vec::new(), change);
         self.overwrite_timeout();
@@ -213,7 +213,7 @@ impl Engine for Raft {
 
     fn needs_compaction(&self) -> bool {
         let store = self.node.raft.store();
-        (store.stale.get() || store.bytes() > self.config.log_bytes_max)
+        (store.needs_new_snapshot.get() || store.bytes() > self.config.log_bytes_max)
             && self.compaction.is_none()
             && store.snapshot.as_ref().is_some_and(|snapshot| self.node.raft.raft_log.applied() > snapshot.index)
     }
@@ -318,7 +318,7 @@ impl Raft {
     }
 
     /// The changes from the current members to the target ones, and the nodes of the latter.
-    fn difference(&self, target: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
+    fn membership_changes(&self, target: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
         let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect::<BTreeSet<u64>>();
         let voters = ids(&target.voters);
         let learners = ids(&target.learners);
@@ -326,9 +326,9 @@ impl Raft {
         if !target.is_sane() {
             return Err(Refused::Malformed);
         }
-        let now = self.conf();
-        let old_voters = BTreeSet::from_iter(now.voters);
-        let old_learners = BTreeSet::from_iter(now.learners);
+        let current = self.conf();
+        let old_voters = BTreeSet::from_iter(current.voters);
+        let old_learners = BTreeSet::from_iter(current.learners);
         let mut changes = Vec::new();
         changes.extend(voters.difference(&old_voters).map(|id| (ChangeKind::Voter, *id)));
         changes.extend(learners.difference(&old_learners).map(|id| (ChangeKind::Learner, *id)));

@@ -65,8 +65,8 @@ impl Raft {
     pub(super) fn may_precede_disk(&self, message: &pb::Message) -> bool {
         match message.get_msg_type() {
             MessageType::MsgReadIndex | MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
-            MessageType::MsgHeartbeatResponse => message.term <= self.durable.term,
-            MessageType::MsgAppendResponse => message.reject && message.term <= self.durable.term,
+            MessageType::MsgHeartbeatResponse => message.term <= self.durable_vote.term,
+            MessageType::MsgAppendResponse => message.reject && message.term <= self.durable_vote.term,
             _ => false,
         }
     }

@@ -3,7 +3,7 @@
 use super::Raft;
 use super::codec::{Conf, Entry, Handle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
-use super::storage::Memory;
+use super::storage::MemoryStorage;
 use crate::store::Recovered;
 use crate::trailing::Trailing;
 use crate::{Claim, Config, EngineId, HEARTBEAT_TICKS, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
@@ -60,7 +60,7 @@ impl Raft {
         let restarted = !entries.is_empty() || vote.is_some();
         let mut log = covered(&found.trailing, base);
         log.extend(entries);
-        let memory = Memory::new(hard.clone(), handle.clone(), log, Trailing::new(&config));
+        let memory = MemoryStorage::new(hard.clone(), handle.clone(), log, Trailing::new(&config));
         let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
             .map_err(|_refused| RecoverError::Contradiction)?;
         let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();
@@ -81,11 +81,11 @@ impl Raft {
             names: handle.iter().flat_map(|handle| handle.names.iter().copied()).collect(),
             undelivered: VecDeque::new(),
             delivered: base.0,
-            queued: VecDeque::new(),
+            pending_batches: VecDeque::new(),
             batch: 0,
             unwritten_bytes: 0,
-            written: Vote::of(&hard),
-            durable: vote.unwrap_or_default(),
+            written_vote: Vote::of(&hard),
+            durable_vote: vote.unwrap_or_default(),
             compaction: None,
             discarded_before: 0,
             transferred: None,

@@ -16,7 +16,7 @@ const ENTRY_COST: usize = 64;
 const FREED_AT_ONCE: usize = 2048;
 
 /// See the module documentation.
-pub struct Memory {
+pub struct MemoryStorage {
     pub(crate) hard: pb::HardState,
     /// `None` on a server that does not belong to a cluster yet.
     pub(crate) snapshot: Option<Handle>,
@@ -31,10 +31,10 @@ pub struct Memory {
     bytes: usize,
     /// A peer needs a newer snapshot: this one is too old for it, or lacks it in its configuration and would be
     /// refused.
-    pub(crate) stale: Cell<bool>,
+    pub(crate) needs_new_snapshot: Cell<bool>,
 }
 
-impl Memory {
+impl MemoryStorage {
     /// `entries` must have no gap. They begin after the snapshot, or with some that it covers.
     pub(crate) fn new(
         hard: pb::HardState,
@@ -47,8 +47,16 @@ impl Memory {
         // Only the term of the first one is needed: no peer can be probed before it.
         let start = if covered { entries.pop_front().map(|first| (first.index, first.term)) } else { None };
         let start = start.unwrap_or(base);
-        let mut memory =
-            Self { hard, snapshot, trailing, start, entries, forgotten: 0, bytes: 0, stale: Cell::new(false) };
+        let mut memory = Self {
+            hard,
+            snapshot,
+            trailing,
+            start,
+            entries,
+            forgotten: 0,
+            bytes: 0,
+            needs_new_snapshot: Cell::new(false),
+        };
         memory.forget();
         memory
     }
@@ -88,10 +96,10 @@ impl Memory {
     }
 
     /// Frees some of what was forgotten.
-    pub(crate) fn free_some(&mut self) {
-        let some = self.forgotten.min(FREED_AT_ONCE);
-        self.entries.drain(..some);
-        self.forgotten -= some;
+    pub(crate) fn free_forgotten(&mut self) {
+        let count = self.forgotten.min(FREED_AT_ONCE);
+        self.entries.drain(..count);
+        self.forgotten -= count;
     }
 
     pub(crate) fn install(&mut self, snapshot: Handle) {
@@ -99,13 +107,13 @@ impl Memory {
         self.forgotten = 0;
         self.bytes = 0;
         self.start = (snapshot.index, snapshot.term);
-        self.stale.set(false);
+        self.needs_new_snapshot.set(false);
         self.snapshot = Some(snapshot);
     }
 
     /// Takes a snapshot that lies inside the log.
     pub(crate) fn compact(&mut self, snapshot: Handle) {
-        self.stale.set(false);
+        self.needs_new_snapshot.set(false);
         self.snapshot = Some(snapshot);
         self.forget();
     }
@@ -130,7 +138,7 @@ pub(crate) fn cost(entry: &pb::Entry) -> usize {
     entry.data.len() + ENTRY_COST
 }
 
-impl Storage for Memory {
+impl Storage for MemoryStorage {
     fn initial_state(&self) -> Result<RaftState> {
         let conf = self.snapshot.as_ref().map(|snapshot| snapshot.conf.clone().into_engine()).unwrap_or_default();
         Ok(RaftState::new(self.hard.clone(), conf))
@@ -146,14 +154,14 @@ impl Storage for Memory {
         let Some(from) = self.position(low) else { return Err(Error::Store(StorageError::Compacted)) };
         let to = self.position(high).filter(|to| *to <= self.entries.len());
         let Some(to) = to else { return Err(Error::Store(StorageError::Unavailable)) };
-        let mut left = max_size.into().unwrap_or(u64::MAX);
+        let mut remaining = max_size.into().unwrap_or(u64::MAX);
         let mut found = Vec::new();
         for entry in self.entries.range(from.min(to)..to) {
             let size = cost(entry) as u64;
-            if size > left && !found.is_empty() {
+            if size > remaining && !found.is_empty() {
                 break;
             }
-            left = left.saturating_sub(size);
+            remaining = remaining.saturating_sub(size);
             found.push(entry.clone());
         }
         Ok(found)
@@ -181,7 +189,7 @@ impl Storage for Memory {
         let unavailable = Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         let Some(snapshot) = &self.snapshot else { return unavailable };
         if snapshot.index < at_least || !snapshot.conf.ids().contains(&to) {
-            self.stale.set(true);
+            self.needs_new_snapshot.set(true);
             return unavailable;
         }
         snapshot.clone().into_engine().or(unavailable)

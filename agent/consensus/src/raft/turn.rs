@@ -9,38 +9,38 @@ use raft::eraftpb as pb;
 use raft::{GetEntriesContext, StateRole};
 
 /// Number of batches that wait for the disk, beyond which those without writes are not queued.
-const QUEUED_MAX: usize = 4096;
+const PENDING_BATCHES_MAX: usize = 4096;
 
 impl Raft {
     pub(super) fn turn(&mut self) -> Option<Ready> {
         if !self.node.has_ready() && !self.can_deliver() && self.compaction.is_none() {
             return None;
         }
-        self.node.mut_store().free_some();
+        self.node.mut_store().free_forgotten();
         self.batch += 1;
         let mut turn = Ready { batch: Batch(self.batch), ..Ready::default() };
-        let mut queued = PendingBatch { batch: self.batch, ..PendingBatch::default() };
+        let mut pending = PendingBatch { batch: self.batch, ..PendingBatch::default() };
         if self.node.has_ready() {
-            self.take_ready(&mut turn, &mut queued);
+            self.take_ready(&mut turn, &mut pending);
         }
         self.deliver_committed(&mut turn);
         self.take_compaction(&mut turn);
-        self.forget(&mut turn);
-        if self.queued.len() >= QUEUED_MAX && turn.store.is_empty() && !turn.sync {
+        self.discard_old_records(&mut turn);
+        if self.pending_batches.len() >= PENDING_BATCHES_MAX && turn.store.is_empty() && !turn.sync {
             // Heartbeats would pile up behind a full disk. What waits for it is dropped, as a network would.
             return Some(turn);
         }
-        turn.then = queued.envelopes.len();
-        queued.sync = turn.sync;
-        queued.vote = self.written;
-        queued.has_unsynced_vote = turn.store.iter().any(|write| matches!(write, Write::Vote { guard: true, .. }));
-        self.unwritten_bytes += queued.bytes;
-        self.queued.push_back(queued);
+        turn.then = pending.envelopes.len();
+        pending.sync = turn.sync;
+        pending.vote = self.written_vote;
+        pending.has_unsynced_vote = turn.store.iter().any(|write| matches!(write, Write::Vote { guard: true, .. }));
+        self.unwritten_bytes += pending.bytes;
+        self.pending_batches.push_back(pending);
         Some(turn)
     }
 
     /// Between `ready` and `advance_append_async` the engine must not be called.
-    fn take_ready(&mut self, turn: &mut Ready, queued: &mut PendingBatch) {
+    fn take_ready(&mut self, turn: &mut Ready, pending: &mut PendingBatch) {
         let mut ready = self.node.ready();
         let messages = ready.take_messages();
         turn.now = self.envelopes(messages);
@@ -49,14 +49,14 @@ impl Raft {
                 .extend(self.own_read_request(&state.request_ctx).map(|request_id| (request_id, Index(state.index))));
         }
         if !ready.snapshot().is_empty() {
-            queued.installed = Some(self.install(ready.snapshot(), turn));
+            pending.installed = Some(self.install(ready.snapshot(), turn));
         }
         if !ready.entries().is_empty() {
             let entries = ready.take_entries();
             self.node.mut_store().append(&entries);
             let record = |entry: pb::Entry| (entry.index, Entry::of(entry).encode());
             let records: Vec<_> = entries.into_iter().map(record).collect();
-            queued.bytes = records.iter().map(|(_, record)| record.len()).sum();
+            pending.bytes = records.iter().map(|(_, record)| record.len()).sum();
             turn.store.push(Write::Append(records));
         }
         if let Some(hard) = ready.hs() {
@@ -67,15 +67,15 @@ impl Raft {
         let after_disk = ready.take_persisted_messages();
         let (now, then) = after_disk.into_iter().partition(|message| self.may_precede_disk(message));
         turn.now.extend(self.envelopes(now));
-        queued.envelopes = self.envelopes(then);
+        pending.envelopes = self.envelopes(then);
         self.undelivered.extend(ready.take_committed_entries().into_iter().map(Delivery::Entry));
-        queued.number = Some(ready.number());
+        pending.ready_number = Some(ready.number());
         self.node.advance_append_async(ready);
     }
 
     fn write_vote(&mut self, vote: Vote, turn: &mut Ready) {
-        let guard = (vote.term, vote.vote) != (self.written.term, self.written.vote);
-        self.written = vote;
+        let guard = (vote.term, vote.vote) != (self.written_vote.term, self.written_vote.vote);
+        self.written_vote = vote;
         turn.store.push(Write::Vote { record: vote.encode(), guard });
     }
 
@@ -109,7 +109,7 @@ impl Raft {
     fn can_deliver(&self) -> bool {
         match self.undelivered.front() {
             Some(Delivery::Entry(entry)) if is_change(entry) => {
-                entry.index <= self.durable.commit || !self.will_be_durable(entry.index)
+                entry.index <= self.durable_vote.commit || !self.will_be_durable(entry.index)
             }
             Some(_) => true,
             None => false,
@@ -118,14 +118,14 @@ impl Raft {
 
     /// A queued, synced batch will make the commit index `index` durable.
     fn will_be_durable(&self, index: u64) -> bool {
-        self.queued.iter().any(|queued| queued.sync && queued.vote.commit >= index)
+        self.pending_batches.iter().any(|pending| pending.sync && pending.vote.commit >= index)
     }
 
     fn deliver_committed(&mut self, turn: &mut Ready) {
         while let Some(next) = self.undelivered.front() {
             if let Delivery::Entry(entry) = next
                 && is_change(entry)
-                && entry.index > self.durable.commit
+                && entry.index > self.durable_vote.commit
             {
                 self.make_commit_durable(entry.index, turn);
                 return;
@@ -148,7 +148,7 @@ impl Raft {
         if self.will_be_durable(index) {
             return;
         }
-        if self.written.commit < index || turn.store.is_empty() {
+        if self.written_vote.commit < index || turn.store.is_empty() {
             let vote = Vote::of(&self.node.raft.hard_state());
             self.write_vote(vote, turn);
         }
@@ -190,7 +190,7 @@ impl Raft {
         let Some(handle) = self.compaction.take() else { return };
         // The same transaction must hold a commit index that is not below the snapshot.
         let vote = Vote::of(&self.node.raft.hard_state());
-        if self.written != vote || turn.store.is_empty() {
+        if self.written_vote != vote || turn.store.is_empty() {
             self.write_vote(vote, turn);
         }
         while self.confs.get(1).is_some_and(|(from, ..)| *from <= handle.index) {
@@ -204,7 +204,7 @@ impl Raft {
     }
 
     /// The log store need not keep entries that are no longer in memory: they cannot be sent to any peer.
-    fn forget(&mut self, turn: &mut Ready) {
+    fn discard_old_records(&mut self, turn: &mut Ready) {
         let start = self.node.raft.store().start();
         if start > self.discarded_before {
             self.discarded_before = start;
@@ -217,7 +217,7 @@ impl Raft {
         let log = &self.node.raft.raft_log;
         let base = self.node.raft.store().snapshot.as_ref()?.index;
         // While a received snapshot is on its way to the disk, what the host has applied lies below it.
-        if index <= base || index > log.applied() || self.installs() {
+        if index <= base || index > log.applied() || self.is_installing_snapshot() {
             return None;
         }
         let (_, conf, names) = self.confs.iter().rev().find(|(from, ..)| *from <= index)?;
@@ -231,7 +231,7 @@ impl Raft {
         let applied = log.applied();
         let last = log.last_index();
         // The host does not have a snapshot yet that is being written to disk, nor what is committed but not delivered.
-        if self.installs() || self.delivered != applied {
+        if self.is_installing_snapshot() || self.delivered != applied {
             return None;
         }
         let tail = match last > applied {
@@ -245,22 +245,22 @@ impl Raft {
 
     pub(super) fn on_stored(&mut self, batch: u64) -> Vec<(Peer, Envelope)> {
         let mut done = Vec::new();
-        while self.queued.front().is_some_and(|queued| queued.batch <= batch) {
-            done.extend(self.queued.pop_front());
+        while self.pending_batches.front().is_some_and(|pending| pending.batch <= batch) {
+            done.extend(self.pending_batches.pop_front());
         }
-        if let Some(synced) = done.iter().rposition(|queued| queued.sync) {
-            self.durable = done[synced].vote;
+        if let Some(synced) = done.iter().rposition(|pending| pending.sync) {
+            self.durable_vote = done[synced].vote;
         }
-        self.unwritten_bytes -= done.iter().map(|queued| queued.bytes).sum::<usize>();
-        let envelopes = done.iter_mut().flat_map(|queued| std::mem::take(&mut queued.envelopes)).collect();
-        if let Some(number) = done.iter().rev().find_map(|queued| queued.number) {
-            self.node.on_persist_ready(number);
+        self.unwritten_bytes -= done.iter().map(|pending| pending.bytes).sum::<usize>();
+        let envelopes = done.iter_mut().flat_map(|pending| std::mem::take(&mut pending.envelopes)).collect();
+        if let Some(ready_number) = done.iter().rev().find_map(|pending| pending.ready_number) {
+            self.node.on_persist_ready(ready_number);
         }
         // The engine must learn here that a stored snapshot is applied, or a later election would stop the process. A
         // snapshot that is followed by another one on its way to the disk is skipped: the host only has the state of
         // the last one.
-        let is_superseded = self.queued.iter().any(|queued| queued.installed.is_some());
-        let installed = done.into_iter().rev().find_map(|queued| queued.installed);
+        let is_superseded = self.pending_batches.iter().any(|pending| pending.installed.is_some());
+        let installed = done.into_iter().rev().find_map(|pending| pending.installed);
         if let Some(snapshot) = installed.filter(|_| !is_superseded) {
             self.advance_applied(snapshot.index.0);
             self.delivered = self.delivered.max(snapshot.index.0);

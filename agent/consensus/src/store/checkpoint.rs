@@ -32,7 +32,7 @@ impl LogStore {
     /// Commits what is staged, together with the part of `batch` that belongs in the database.
     fn checkpoint(&mut self, batch: &[Write], states: &States) -> Result<(), redb::Error> {
         self.segments.as_mut().map_or(Ok(()), Segments::flush_provisionally)?;
-        self.transact(batch, states, true)?;
+        self.commit_to_database(batch, states, true)?;
         if let Some(segments) = &mut self.segments {
             segments.vote = None;
             segments.changed = false;
@@ -61,11 +61,11 @@ impl LogStore {
         let leftovers = self.options.directory.list();
         let cleared =
             leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.remove_or_orphan(number)));
-        if self.witness().record_unless_exhausted("remove", cleared)?.is_none() {
+        if self.failures().record_unless_exhausted("remove", cleared)?.is_none() {
             return Ok(false);
         }
         let Some(file) = self.create(1)? else { return Ok(false) };
-        self.segments = Some(Segments::new(self.engine, self.witness().clone(), Extents::new(1), file));
+        self.segments = Some(Segments::new(self.engine, self.failures().clone(), Extents::new(1), file));
         Ok(true)
     }
 
@@ -85,7 +85,7 @@ impl LogStore {
             self.checkpoint(&[], &States::new())?;
             for number in released {
                 // A full copy-on-write file system can refuse this. The next start tries again.
-                self.witness().record_unless_exhausted("remove", self.options.directory.remove(number))?;
+                self.failures().record_unless_exhausted("remove", self.options.directory.remove(number))?;
             }
         }
         Ok(())
@@ -93,7 +93,7 @@ impl LogStore {
 
     /// `None`: not now, for lack of space or descriptors.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        self.witness().record_unless_exhausted("create", self.options.directory.create(number))
+        self.failures().record_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 

@@ -130,7 +130,7 @@ impl LogStore {
 fn snapshot_index(transaction: &WriteTransaction) -> Result<u64, redb::Error> {
     let meta = transaction.open_table(META)?;
     let row = meta.get(row::SNAPSHOT)?;
-    let stored = row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?));
+    let stored = row.and_then(|row| record::decode_snapshot(record::verify(row::SNAPSHOT.as_bytes(), row.value())?));
     Ok(stored.map_or(0, |(snapshot, _)| snapshot.index.0))
 }
 

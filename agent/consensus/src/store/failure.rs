@@ -68,34 +68,34 @@ impl FailureRecorder {
 #[derive(Debug)]
 pub(super) struct RecordingBackend<B> {
     inner: B,
-    witness: FailureRecorder,
+    failures: FailureRecorder,
 }
 
 impl<B: StorageBackend> RecordingBackend<B> {
-    pub(super) const fn new(inner: B, witness: FailureRecorder) -> Self {
-        Self { inner, witness }
+    pub(super) const fn new(inner: B, failures: FailureRecorder) -> Self {
+        Self { inner, failures }
     }
 }
 
 impl<B: StorageBackend> StorageBackend for RecordingBackend<B> {
     fn len(&self) -> io::Result<u64> {
-        self.witness.record("length", self.inner.len())
+        self.failures.record("length", self.inner.len())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.witness.record("read", self.inner.read(offset, out))
+        self.failures.record("read", self.inner.read(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.witness.record("grow", self.inner.set_len(len))
+        self.failures.record("grow", self.inner.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.witness.record("sync", self.inner.sync_data())
+        self.failures.record("sync", self.inner.sync_data())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.witness.record("write", self.inner.write(offset, data))
+        self.failures.record("write", self.inner.write(offset, data))
     }
 
     fn close(&self) -> io::Result<()> {

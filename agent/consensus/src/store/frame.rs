@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// First byte of every frame.
 const FORMAT: u8 = 1;
-pub(super) const HEADER: usize = 13;
+pub(super) const HEADER_BYTES: usize = 13;
 
 /// The segment that a frame belongs to.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ impl Origin {
     }
 
     /// The header and the payload; `None` if the payload has 4 GiB or more.
-    pub(super) fn seal(self, offset: u64, payload: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn add_header(self, offset: u64, payload: &[u8]) -> Option<Vec<u8>> {
         let length = u32::try_from(payload.len()).ok()?.to_le_bytes();
         Some(
             [&[FORMAT][..], &length, &self.checksum(offset, &length), &self.checksum(offset, payload), payload]
@@ -38,8 +38,8 @@ impl Origin {
     }
 
     /// The payload of the frame at this offset, if there is a valid one.
-    fn open(self, segment: &[u8], offset: usize) -> Option<&[u8]> {
-        let (header, rest) = segment.get(offset..)?.split_first_chunk::<HEADER>()?;
+    fn payload_at(self, segment: &[u8], offset: usize) -> Option<&[u8]> {
+        let (header, rest) = segment.get(offset..)?.split_first_chunk::<HEADER_BYTES>()?;
         let length = header.strip_prefix(&[FORMAT])?.first_chunk::<4>()?;
         let payload = rest.get(..u32::from_le_bytes(*length) as usize)?;
         let offset = offset as u64;
@@ -113,9 +113,9 @@ pub(super) struct Content {
 /// Reads a segment, of which the last checkpoint includes `synced` bytes.
 pub(super) fn scan(segment: &[u8], origin: Origin, synced: u64) -> Result<Content, Damage> {
     let mut content = Content::default();
-    while let Some(payload) = origin.open(segment, content.length) {
+    while let Some(payload) = origin.payload_at(segment, content.length) {
         let frame = Frame::decode(payload).ok_or(Damage::Undecodable(content.length))?;
-        let end = content.length + HEADER + payload.len();
+        let end = content.length + HEADER_BYTES + payload.len();
         if frame.provisional && end as u64 > synced {
             break;
         }
@@ -134,7 +134,7 @@ pub(super) fn scan(segment: &[u8], origin: Origin, synced: u64) -> Result<Conten
 
 /// The offset of the first valid frame at or after `from`.
 pub(super) fn next_valid(segment: &[u8], origin: Origin, from: usize) -> Option<usize> {
-    (from..segment.len()).find(|at| segment[*at] == FORMAT && origin.open(segment, *at).is_some())
+    (from..segment.len()).find(|at| segment[*at] == FORMAT && origin.payload_at(segment, *at).is_some())
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
         let mut bytes = Vec::new();
         let mut ends = Vec::new();
         for frame in frames {
-            bytes.extend(ORIGIN.seal(bytes.len() as u64, &frame.encode()).unwrap());
+            bytes.extend(ORIGIN.add_header(bytes.len() as u64, &frame.encode()).unwrap());
             ends.push(bytes.len());
         }
         bytes.extend([0; 64]);

@@ -29,7 +29,7 @@ impl Integrity {
     pub(super) fn record(self, meta: &mut MetaTable<'_>) -> Result<(), redb::Error> {
         let mut payload = vec![self as u8];
         if let Some(cluster) = meta.get(row::CLUSTER)? {
-            payload.extend(record::open(row::CLUSTER.as_bytes(), cluster.value()).into_iter().flatten());
+            payload.extend(record::verify(row::CLUSTER.as_bytes(), cluster.value()).into_iter().flatten());
         }
         put(meta, row::INTEGRITY, &payload)
     }
@@ -50,10 +50,10 @@ impl LogStore {
             Some([1]) => Integrity::Torn,
             Some([2]) => Integrity::Shortened,
             Some([3]) => Integrity::Diverged,
-            Some(_) => return Err(self.broken("the record \"integrity\"")),
+            Some(_) => return Err(self.checksum_error("the record \"integrity\"")),
         };
         if found > stored {
-            self.transact(&[Write::Integrity(found)], &States::new(), true)
+            self.commit_to_database(&[Write::Integrity(found)], &States::new(), true)
                 .map_err(|error| self.write_refused(error))?;
         }
         self.integrity = stored.max(found);

@@ -34,7 +34,7 @@ pub fn log_row(bytes: &[u8]) -> Verdict {
 }
 
 fn put(store: &LogStore, place: usize, sealed: bool, content: &[u8]) -> Result<(), redb::Error> {
-    let seal = |name: &[u8]| if sealed { record::seal(name, content) } else { content.to_vec() };
+    let seal = |name: &[u8]| if sealed { record::with_checksum(name, content) } else { content.to_vec() };
     let transaction = store.database().begin_write()?;
     if let Some(name) = NAMES.get(place) {
         transaction.open_table(META)?.insert(*name, seal(name.as_bytes()).as_slice())?;
@@ -51,7 +51,7 @@ fn put(store: &LogStore, place: usize, sealed: bool, content: &[u8]) -> Result<(
 pub fn log_segment(bytes: &[u8]) -> Verdict {
     let segment = match bytes {
         [0, segment @ ..] => segment.to_vec(),
-        [1, payload @ ..] => ORIGIN.seal(0, payload).ok_or("too large")?,
+        [1, payload @ ..] => ORIGIN.add_header(0, payload).ok_or("too large")?,
         [2, payload @ ..] => {
             let manifest = Manifest::decode(payload).ok_or("no list of segments")?;
             assert_eq!(Manifest::decode(&manifest.encode()), Some(manifest));
@@ -63,7 +63,7 @@ pub fn log_segment(bytes: &[u8]) -> Verdict {
     assert!(content.length <= segment.len());
     let mut log = Vec::new();
     for (_, frame) in content.frames {
-        let again = ORIGIN.seal(0, &frame.encode()).expect("it was read from a frame");
+        let again = ORIGIN.add_header(0, &frame.encode()).expect("it was read from a frame");
         assert_eq!(frame::scan(&again, ORIGIN, again.len() as u64).expect("valid").frames, [(0, frame.clone())]);
         frame.suffixes.into_iter().for_each(|suffix| suffix.apply(&mut log));
     }
@@ -75,8 +75,8 @@ pub fn log_segments() -> Seeds {
     let append = Suffix { from: 5, records: vec!["five".into(), "six".into()] };
     let suffixes = vec![append, Suffix { from: 6, records: Vec::new() }];
     let payload = Frame { provisional: false, vote: Some("vote".into()), suffixes }.encode();
-    let mut segment = ORIGIN.seal(0, &payload).expect("a small frame");
-    segment.extend(ORIGIN.seal(segment.len() as u64, &payload).expect("a small frame"));
+    let mut segment = ORIGIN.add_header(0, &payload).expect("a small frame");
+    segment.extend(ORIGIN.add_header(segment.len() as u64, &payload).expect("a small frame"));
     vec![
         ("segment", [&[0], segment.as_slice(), &[0; 16]].concat()),
         ("frame", [&[1], payload.as_slice()].concat()),

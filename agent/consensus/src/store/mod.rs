@@ -57,7 +57,7 @@ pub(crate) use directory::segment_name;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
 pub use failure::FailureRecorder;
 pub use integrity::Integrity;
-pub(crate) use open::io_refused;
+pub(crate) use open::io_error;
 pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, reopen_log, stored_node};
 
 use super::{EngineId, Snapshot, Write};
@@ -216,9 +216,9 @@ impl Storage for LogStore {
                 return Err(WriteError::StateMissing(snapshot.index.0));
             }
         }
-        self.attempt(|store| match store.segments {
+        self.unless_failed(|store| match store.segments {
             Some(_) => store.write_segmented(batch, states, sync),
-            None => store.transact(batch, states, sync),
+            None => store.commit_to_database(batch, states, sync),
         })?;
         for write in batch {
             match write {
@@ -236,20 +236,20 @@ impl Storage for LogStore {
     }
 
     fn go_on(&mut self) -> Result<bool, WriteError> {
-        self.attempt(|store| store.prepare_segment().and_then(|()| store.step()))
+        self.unless_failed(|store| store.prepare_segment().and_then(|()| store.step()))
     }
 }
 
 impl LogStore {
     /// After a failure nothing more is written: what is in memory no longer describes the files.
-    fn attempt<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, redb::Error>) -> Result<T, WriteError> {
+    fn unless_failed<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, redb::Error>) -> Result<T, WriteError> {
         let result = if self.has_failed { Err(redb::Error::PreviousIo) } else { work(self) };
         self.has_failed = result.is_err();
-        result.map_err(|refused| self.explain(refused))
+        result.map_err(|error| self.write_error(error))
     }
 
     /// In format 2, this is the transaction of a checkpoint.
-    fn transact(&self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
+    fn commit_to_database(&self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
         let mut transaction = self.database().begin_write()?;
         let durability = if sync { redb::Durability::Immediate } else { redb::Durability::None };
         transaction.set_durability(durability)?;
@@ -287,11 +287,11 @@ impl LogStore {
     }
 
     /// The recorded failure names the call that failed; redb's errors after the first only say that there was one.
-    fn explain(&self, refused: redb::Error) -> WriteError {
-        match self.witness().first() {
+    fn write_error(&self, error: redb::Error) -> WriteError {
+        match self.failures().first() {
             Some(failure) if failure.is_full() => WriteError::Full(failure.cause()),
             Some(failure) => WriteError::Failed { call: failure.call(), cause: failure.cause() },
-            None => WriteError::Refused(refused.to_string()),
+            None => WriteError::Refused(error.to_string()),
         }
     }
 }
@@ -306,7 +306,7 @@ fn is_guarded(write: &Write) -> bool {
 }
 
 fn put(meta: &mut MetaTable<'_>, name: &'static str, payload: &[u8]) -> Result<(), redb::Error> {
-    meta.insert(name, record::seal(name.as_bytes(), payload).as_slice())?;
+    meta.insert(name, record::with_checksum(name.as_bytes(), payload).as_slice())?;
     Ok(())
 }
 
@@ -314,7 +314,7 @@ fn append(log: &mut LogTable<'_>, records: &[(u64, Bytes)]) -> Result<(), redb::
     let Some((first, _)) = records.first() else { return Ok(()) };
     log.retain_in(*first.., |_, _| false)?;
     for (index, payload) in records {
-        log.insert(index, record::seal(&index.to_le_bytes(), payload).as_slice())?;
+        log.insert(index, record::with_checksum(&index.to_le_bytes(), payload).as_slice())?;
     }
     Ok(())
 }
@@ -339,7 +339,7 @@ fn install(
 
 /// The checksum also covers the index, so that no row of another snapshot fits.
 fn put_chunk(chunks: &mut ChunkTable<'_>, index: u64, number: u64, row: &[u8]) -> Result<(), redb::Error> {
-    chunks.insert((index, number), record::seal(&record::chunk_place(index, number), row).as_slice())?;
+    chunks.insert((index, number), record::with_checksum(&record::chunk_place(index, number), row).as_slice())?;
     Ok(())
 }
 
@@ -374,11 +374,11 @@ impl LogStore {
         let meta = read.open_table(META).map_err(|error| self.damaged(error.into()))?;
         let row = meta.get(row::SNAPSHOT).map_err(|error| self.damaged(error.into()))?;
         let stored =
-            row.map(|row| record::open(row::SNAPSHOT.as_bytes(), row.value()).and_then(record::decode_snapshot));
+            row.map(|row| record::verify(row::SNAPSHOT.as_bytes(), row.value()).and_then(record::decode_snapshot));
         let (index, count) = match stored {
             None => (0, 0),
             Some(Some((snapshot, count))) => (snapshot.index.0, count),
-            Some(None) => return Err(self.broken("the snapshot's record")),
+            Some(None) => return Err(self.checksum_error("the snapshot's record")),
         };
         Ok(Chunks { store: self, index, next: 0, count })
     }
@@ -387,7 +387,7 @@ impl LogStore {
         let read = self.database().begin_read().map_err(|error| self.damaged(error.into()))?;
         let table = read.open_table(CHUNKS).map_err(|error| self.damaged(error.into()))?;
         let row = table.get((index, number)).map_err(|error| self.damaged(error.into()))?;
-        row.and_then(|row| record::open(&record::chunk_place(index, number), row.value()).map(Bytes::copy_from_slice))
-            .ok_or_else(|| self.broken("a piece of the snapshot's state"))
+        row.and_then(|row| record::verify(&record::chunk_place(index, number), row.value()).map(Bytes::copy_from_slice))
+            .ok_or_else(|| self.checksum_error("a piece of the snapshot's state"))
     }
 }

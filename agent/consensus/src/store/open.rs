@@ -79,7 +79,7 @@ impl fmt::Display for DisplayPath {
 /// A durable log store. Closed when dropped.
 pub struct LogStore {
     database: Database,
-    witness: FailureRecorder,
+    failures: FailureRecorder,
     path: PathBuf,
     pub(super) engine: EngineId,
     pub(super) compaction: Compaction,
@@ -104,7 +104,7 @@ pub fn open_log(
     identity: Identity,
     cache_bytes: usize,
 ) -> Result<(LogStore, Recovered), OpenError> {
-    let mut store = LogStore::unverified(backend, options, path, cache_bytes)?;
+    let mut store = LogStore::open_unverified(backend, options, path, cache_bytes)?;
     let recovered = store.recover(identity, false)?;
     Ok((store, recovered))
 }
@@ -120,7 +120,7 @@ pub fn reopen_log(
     identity: Identity,
     cache_bytes: usize,
 ) -> Result<(LogStore, Recovered), OpenError> {
-    let mut store = LogStore::unverified(backend, options, path, cache_bytes)?;
+    let mut store = LogStore::open_unverified(backend, options, path, cache_bytes)?;
     let recovered = store.recover(identity, true)?;
     Ok((store, recovered))
 }
@@ -130,10 +130,10 @@ pub fn reopen_log(
 /// # Errors
 /// As [`open_log`].
 pub fn stored_node(backend: impl StorageBackend, path: &Path) -> Result<Option<Uuid>, OpenError> {
-    LogStore::unverified(backend, beside(path), path, 0)?.uuid(row::NODE)
+    LogStore::open_unverified(backend, default_segment_options(path), path, 0)?.uuid(row::NODE)
 }
 
-fn beside(path: &Path) -> SegmentOptions {
+fn default_segment_options(path: &Path) -> SegmentOptions {
     SegmentOptions { directory: Box::new(FileDirectory::beside(path)), segment_bytes: SEGMENT_BYTES, migrate: false }
 }
 
@@ -147,16 +147,16 @@ pub fn open_database(
     path: &Path,
     cache_bytes: usize,
 ) -> Result<(Database, FailureRecorder), OpenError> {
-    let witness = FailureRecorder::default();
-    let watched = RecordingBackend::new(backend, witness.clone());
+    let failures = FailureRecorder::default();
+    let recording = RecordingBackend::new(backend, failures.clone());
     // As redb documents, it may panic on a damaged file where an integrity check would have refused it, and the check
     // itself reads the damaged pages. Nothing but the message survives the unwinding.
     let opened = catch_unwind(AssertUnwindSafe(|| {
-        Builder::new().set_cache_size(cache_bytes).set_check_integrity_on_open(true).create_with_backend(watched)
+        Builder::new().set_cache_size(cache_bytes).set_check_integrity_on_open(true).create_with_backend(recording)
     }));
     match opened {
-        Ok(Ok(database)) => Ok((database, witness)),
-        Ok(Err(error)) => Err(refuse(path, error, &witness)),
+        Ok(Ok(database)) => Ok((database, failures)),
+        Ok(Err(error)) => Err(database_error(path, error, &failures)),
         Err(_panic) => Err(damaged(path, "its pages contradict each other".to_owned())),
     }
 }
@@ -173,19 +173,19 @@ impl LogStore {
         identity: Identity,
         cache_bytes: usize,
     ) -> Result<(Self, Recovered), OpenError> {
-        open_log(backend, beside(path), path, identity, cache_bytes)
+        open_log(backend, default_segment_options(path), path, identity, cache_bytes)
     }
 
-    fn unverified(
+    fn open_unverified(
         backend: impl StorageBackend,
         options: SegmentOptions,
         path: &Path,
         cache_bytes: usize,
     ) -> Result<Self, OpenError> {
-        let (database, witness) = open_database(backend, path, cache_bytes)?;
+        let (database, failures) = open_database(backend, path, cache_bytes)?;
         Ok(Self {
             database,
-            witness,
+            failures,
             path: path.to_owned(),
             engine: EngineId::default(),
             compaction: Compaction::default(),
@@ -212,15 +212,15 @@ impl LogStore {
         &self.database
     }
 
-    pub(super) const fn witness(&self) -> &FailureRecorder {
-        &self.witness
+    pub(super) const fn failures(&self) -> &FailureRecorder {
+        &self.failures
     }
 
     pub(super) fn damaged(&self, error: redb::Error) -> OpenError {
         damaged(&self.path, error.to_string())
     }
 
-    pub(super) fn broken(&self, what: &str) -> OpenError {
+    pub(super) fn checksum_error(&self, what: &str) -> OpenError {
         damaged(&self.path, format!("{what} does not match its checksum"))
     }
 
@@ -267,7 +267,7 @@ impl LogStore {
 
     pub(super) fn write_refused(&self, error: redb::Error) -> OpenError {
         let path = DisplayPath(self.path.clone());
-        match self.witness.first() {
+        match self.failures.first() {
             Some(failure) if failure.is_full() => OpenError::Full { path, cause: failure.cause() },
             Some(failure) => OpenError::Io { path, cause: failure.cause() },
             None => self.damaged(error),
@@ -282,8 +282,8 @@ impl LogStore {
         }
         let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_le_bytes);
         let engine = self.meta(row::ENGINE)?.and_then(|bytes| number(&bytes)).filter(|id| *id != 0);
-        let engine = EngineId(engine.ok_or_else(|| self.broken("the engine id"))?);
-        let stored = self.uuid(row::NODE)?.ok_or_else(|| self.broken("the node id"))?;
+        let engine = EngineId(engine.ok_or_else(|| self.checksum_error("the engine id"))?);
+        let stored = self.uuid(row::NODE)?.ok_or_else(|| self.checksum_error("the node id"))?;
         if stored != identity.node {
             return Err(OpenError::OtherNode { path: path(), stored, own: identity.node });
         }
@@ -318,24 +318,24 @@ impl LogStore {
                 table => table?,
             };
             let row = table.get(name)?;
-            Ok(row.map(|row| record::open(name.as_bytes(), row.value()).map(Bytes::copy_from_slice)))
+            Ok(row.map(|row| record::verify(name.as_bytes(), row.value()).map(Bytes::copy_from_slice)))
         };
         match found().map_err(|error| self.damaged(error))? {
             None => Ok(None),
             Some(Some(payload)) => Ok(Some(payload)),
-            Some(None) => Err(self.broken(&format!("the record {name:?}"))),
+            Some(None) => Err(self.checksum_error(&format!("the record {name:?}"))),
         }
     }
 
     fn uuid(&self, name: &'static str) -> Result<Option<Uuid>, OpenError> {
         let Some(bytes) = self.meta(name)? else { return Ok(None) };
-        let uuid = Uuid::from_slice(&bytes).map_err(|_length| self.broken(&format!("the record {name:?}")))?;
+        let uuid = Uuid::from_slice(&bytes).map_err(|_length| self.checksum_error(&format!("the record {name:?}")))?;
         Ok(Some(uuid))
     }
 
     fn snapshot(&self) -> Result<Option<(Snapshot, u64)>, OpenError> {
         let Some(payload) = self.meta(row::SNAPSHOT)? else { return Ok(None) };
-        record::decode_snapshot(&payload).map(Some).ok_or_else(|| self.broken("the snapshot's record"))
+        record::decode_snapshot(&payload).map(Some).ok_or_else(|| self.checksum_error("the snapshot's record"))
     }
 
     /// The log records in the database. A damaged one is left out if the snapshot covers it.
@@ -344,12 +344,12 @@ impl LogStore {
         let table = read.open_table(LOG).map_err(|error| self.damaged(error.into()))?;
         let mut records = Vec::new();
         for row in table.iter().map_err(|error| self.damaged(error.into()))? {
-            let (index, sealed) = row.map_err(|error| self.damaged(error.into()))?;
+            let (index, stored_bytes) = row.map_err(|error| self.damaged(error.into()))?;
             let index = index.value();
-            match record::open(&index.to_le_bytes(), sealed.value()) {
+            match record::verify(&index.to_le_bytes(), stored_bytes.value()) {
                 Some(record) => records.push((index, Bytes::copy_from_slice(record))),
                 None if index <= base => {}
-                None => return Err(self.broken(&format!("log record {index}"))),
+                None => return Err(self.checksum_error(&format!("log record {index}"))),
             }
         }
         Ok(records)
@@ -377,7 +377,7 @@ fn trailing(mut records: Vec<(u64, Bytes)>, base: u64) -> Vec<(u64, Bytes)> {
     records.split_off(records.len() - count)
 }
 
-pub(crate) fn io_refused(path: &Path, cause: io::Error) -> OpenError {
+pub(crate) fn io_error(path: &Path, cause: io::Error) -> OpenError {
     let path = DisplayPath(path.to_owned());
     match cause.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => OpenError::Permission { path, cause },
@@ -390,28 +390,28 @@ fn damaged(path: &Path, what: String) -> OpenError {
     OpenError::Damaged { path: DisplayPath(path.to_owned()), what }
 }
 
-fn refuse(path: &Path, error: DatabaseError, witness: &FailureRecorder) -> OpenError {
-    let shown = DisplayPath(path.to_owned());
-    if let Some(failure) = witness.first() {
+fn database_error(path: &Path, error: DatabaseError, failures: &FailureRecorder) -> OpenError {
+    let display_path = DisplayPath(path.to_owned());
+    if let Some(failure) = failures.first() {
         let cause = failure.cause();
         return if failure.is_full() {
-            OpenError::Full { path: shown, cause }
+            OpenError::Full { path: display_path, cause }
         } else if cause.kind() == io::ErrorKind::UnexpectedEof {
             damaged(path, "it is cut short".to_owned())
         } else {
-            OpenError::Io { path: shown, cause }
+            OpenError::Io { path: display_path, cause }
         };
     }
     match error {
         DatabaseError::DatabaseAlreadyOpen => {
             let directory = DisplayPath(path.parent().unwrap_or(path).to_owned());
-            OpenError::Locked { path: shown, directory }
+            OpenError::Locked { path: display_path, directory }
         }
         DatabaseError::Storage(StorageError::Io(cause)) if cause.kind() == io::ErrorKind::InvalidData => {
-            OpenError::Foreign { path: shown }
+            OpenError::Foreign { path: display_path }
         }
-        DatabaseError::Storage(StorageError::Io(cause)) => OpenError::Io { path: shown, cause },
-        DatabaseError::UpgradeRequired(found) => OpenError::Format { path: shown, found },
+        DatabaseError::Storage(StorageError::Io(cause)) => OpenError::Io { path: display_path, cause },
+        DatabaseError::UpgradeRequired(found) => OpenError::Format { path: display_path, found },
         other => damaged(path, other.to_string()),
     }
 }

@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 /// First byte of every record.
 const FORMAT: u8 = 1;
-const HEADER: usize = 5;
+const HEADER_BYTES: usize = 5;
 
 fn checksum(place: &[u8], payload: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(place), payload).to_le_bytes()
 }
 
-pub(super) fn seal(place: &[u8], payload: &[u8]) -> Vec<u8> {
-    let mut record = Vec::with_capacity(HEADER + payload.len());
+pub(super) fn with_checksum(place: &[u8], payload: &[u8]) -> Vec<u8> {
+    let mut record = Vec::with_capacity(HEADER_BYTES + payload.len());
     record.push(FORMAT);
     record.extend(checksum(place, payload));
     record.extend(payload);
@@ -21,8 +21,8 @@ pub(super) fn seal(place: &[u8], payload: &[u8]) -> Vec<u8> {
 }
 
 /// `None` when the record is damaged, misplaced or of another format.
-pub(super) fn open<'r>(place: &[u8], record: &'r [u8]) -> Option<&'r [u8]> {
-    let (header, payload) = record.split_first_chunk::<HEADER>()?;
+pub(super) fn verify<'r>(place: &[u8], record: &'r [u8]) -> Option<&'r [u8]> {
+    let (header, payload) = record.split_first_chunk::<HEADER_BYTES>()?;
     (header[0] == FORMAT && header[1..] == checksum(place, payload)).then_some(payload)
 }
 
@@ -51,14 +51,14 @@ mod tests {
 
     #[test]
     fn a_record_opens_only_whole_and_in_its_place() {
-        let record = seal(b"7", b"payload");
-        assert_eq!(open(b"7", &record), Some(b"payload".as_slice()));
-        assert_eq!(open(b"8", &record), None, "misplaced");
+        let record = with_checksum(b"7", b"payload");
+        assert_eq!(verify(b"7", &record), Some(b"payload".as_slice()));
+        assert_eq!(verify(b"8", &record), None, "misplaced");
         for at in 0..record.len() {
             let mut damaged = record.clone();
             damaged[at] ^= 1;
-            assert_eq!(open(b"7", &damaged), None, "byte {at}");
-            assert_eq!(open(b"7", &record[..at]), None, "cut at {at}");
+            assert_eq!(verify(b"7", &damaged), None, "byte {at}");
+            assert_eq!(verify(b"7", &record[..at]), None, "cut at {at}");
         }
     }
 }

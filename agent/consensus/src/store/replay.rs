@@ -2,8 +2,8 @@
 //! write.
 
 use super::directory::segment_name;
-use super::frame::{self, Content, HEADER, Origin};
-use super::open::{DisplayPath, OpenError, io_refused};
+use super::frame::{self, Content, HEADER_BYTES, Origin};
+use super::open::{DisplayPath, OpenError, io_error};
 use super::segments::{Extents, Manifest, Segments};
 use super::watermark::Watermark;
 use super::{Integrity, LogStore, row};
@@ -40,7 +40,7 @@ impl LogStore {
     /// Applies all segments to `log`, which holds the records of the database.
     pub(super) fn replay(&self, log: &mut Vec<(u64, Bytes)>) -> Result<Replayed, OpenError> {
         let manifest = self.meta(row::MANIFEST)?.and_then(|payload| Manifest::decode(&payload));
-        let manifest = manifest.ok_or_else(|| self.broken("the list of segments"))?;
+        let manifest = manifest.ok_or_else(|| self.checksum_error("the list of segments"))?;
         let reserved = self.meta(row::RESERVED)?.and_then(|row| manifest.decode_reserved(&row)).unwrap_or(0);
         let Manifest { first, mut lengths } = manifest;
         let synced = lengths.pop().unwrap_or_default();
@@ -69,7 +69,7 @@ impl LogStore {
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
-        let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER as u64;
+        let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER_BYTES as u64;
         // One invalid frame is treated as torn, as it would after a power failure, when the watermark lags.
         let is_ahead =
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
@@ -90,9 +90,9 @@ impl LogStore {
         if !self.options.migrate {
             return Ok(());
         }
-        for number in self.options.directory.list().map_err(|cause| io_refused(self.path(), cause))? {
+        for number in self.options.directory.list().map_err(|cause| io_error(self.path(), cause))? {
             let bytes = self.options.directory.open(number).and_then(|file| read(&*file));
-            let bytes = bytes.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
+            let bytes = bytes.map_err(|cause| io_error(&self.segment_path(number), cause))?;
             if frame::next_valid(&bytes, Origin { engine: self.engine, segment: number }, 0).is_some() {
                 return Err(OpenError::Outdated { path: DisplayPath(self.path().to_owned()) });
             }
@@ -119,15 +119,15 @@ impl LogStore {
             }
             file.sync_data()
         };
-        repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
+        repair().map_err(|cause| io_error(&self.segment_path(extents.last()), cause))?;
         for number in leftovers {
             let is_covered = number < extents.last();
             let removed =
                 if is_covered { self.options.directory.remove(number) } else { self.remove_or_orphan(number) };
-            let removed = self.witness().record_unless_exhausted("remove", removed);
-            removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
+            let removed = self.failures().record_unless_exhausted("remove", removed);
+            removed.map_err(|cause| io_error(&self.segment_path(number), cause))?;
         }
-        let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
+        let mut segments = Segments::new(self.engine, self.failures().clone(), extents, file);
         segments.vote = vote;
         segments.changed = tail.is_some();
         segments.reserved = if file_length < reserved { 0 } else { reserved };
@@ -141,7 +141,7 @@ impl LogStore {
         let opened = self.options.directory.open(number).and_then(|file| Ok((read(&*file)?, file)));
         let (bytes, file) = opened.map_err(|cause| match cause.kind() {
             io::ErrorKind::NotFound => self.segment_damaged(number, "the file is missing".to_owned()),
-            _ => io_refused(&self.segment_path(number), cause),
+            _ => io_error(&self.segment_path(number), cause),
         })?;
         let content = frame::scan(&bytes, Origin { engine: self.engine, segment: number }, synced);
         let content = content.map_err(|damage| self.segment_damaged(number, damage.to_string()))?;
@@ -150,7 +150,7 @@ impl LogStore {
 
     /// Segments that were about to be removed or used when the process ended.
     fn leftovers(&self, first: u64, last: u64) -> Result<Vec<u64>, OpenError> {
-        let mut numbers = self.options.directory.list().map_err(|cause| io_refused(self.path(), cause))?;
+        let mut numbers = self.options.directory.list().map_err(|cause| io_error(self.path(), cause))?;
         numbers.retain(|number| !(first..=last).contains(number));
         for number in numbers.iter().filter(|number| **number > last) {
             if self.segment(*number, 0)?.content.length > 0 {

@@ -107,7 +107,7 @@ impl Extents {
 /// See the module documentation.
 pub(super) struct Segments {
     engine: EngineId,
-    witness: FailureRecorder,
+    failures: FailureRecorder,
     pub(super) extents: Extents,
     /// The active segment.
     file: Box<dyn StorageBackend>,
@@ -130,13 +130,13 @@ impl Segments {
     /// `file` has only zeros after its last frame.
     pub(super) fn new(
         engine: EngineId,
-        witness: FailureRecorder,
+        failures: FailureRecorder,
         extents: Extents,
         file: Box<dyn StorageBackend>,
     ) -> Self {
         Self {
             engine,
-            witness,
+            failures,
             allocated: extents.active.length,
             extents,
             file,
@@ -192,9 +192,9 @@ impl Segments {
         }
         let origin = Origin { engine: self.engine, segment: self.extents.last() };
         let offset = self.extents.active.length;
-        let bytes = origin.seal(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
-        self.witness.record("write", self.file.write(offset, &bytes))?;
-        self.witness.record("sync", self.file.sync_data())?;
+        let bytes = origin.add_header(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
+        self.failures.record("write", self.file.write(offset, &bytes))?;
+        self.failures.record("sync", self.file.sync_data())?;
         for suffix in &frame.suffixes {
             self.extents.add(suffix);
         }
@@ -231,10 +231,10 @@ impl Segments {
             return Ok(false);
         }
         let grown = self.file.set_len(segment_bytes.max(self.allocated));
-        if self.witness.record_unless_exhausted("grow", grown)?.is_none() {
+        if self.failures.record_unless_exhausted("grow", grown)?.is_none() {
             return Ok(false);
         }
-        self.witness.record("sync", self.file.sync_data())?;
+        self.failures.record("sync", self.file.sync_data())?;
         self.reserved = segment_bytes;
         Ok(true)
     }
@@ -253,11 +253,11 @@ impl Segments {
         while self.allocated < goal {
             let count = PAGE - self.allocated % PAGE;
             let written = self.file.write(self.allocated, &[0; PAGE as usize][..count as usize]);
-            if self.witness.record_unless_exhausted("write", written)?.is_none() {
+            if self.failures.record_unless_exhausted("write", written)?.is_none() {
                 return Ok(());
             }
             self.allocated += count;
         }
-        self.witness.record("sync", self.file.sync_data())
+        self.failures.record("sync", self.file.sync_data())
     }
 }

@@ -18,14 +18,14 @@ pub(super) struct Watermark {
 impl LogStore {
     /// `None` if it is missing, damaged, or of another store.
     pub(super) fn watermark(&self) -> Option<Watermark> {
-        let sealed = self.options.directory.read_watermark().ok()?;
-        postcard::from_bytes(record::open(&self.engine.0.to_le_bytes(), &sealed)?).ok()
+        let stored_bytes = self.options.directory.read_watermark().ok()?;
+        postcard::from_bytes(record::verify(&self.engine.0.to_le_bytes(), &stored_bytes)?).ok()
     }
 
     pub(super) fn update_watermark(&self) {
         let Some(segments) = &self.segments else { return };
         let payload = postcard::to_allocvec(&segments.watermark()).expect("serializing to a Vec cannot fail");
         // A failure only leaves it behind.
-        let _ = self.options.directory.write_watermark(&record::seal(&self.engine.0.to_le_bytes(), &payload));
+        let _ = self.options.directory.write_watermark(&record::with_checksum(&self.engine.0.to_le_bytes(), &payload));
     }
 }

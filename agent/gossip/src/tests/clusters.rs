@@ -98,8 +98,8 @@ fn a_server_that_bootstraps_another_cluster_does_not_list_the_old_members_as_lef
 fn members_that_an_earlier_release_passes_on_are_ignored_and_reported() {
     let mut world = two_clusters();
     let now = world.now;
-    let mut state = world.gossip(2).state(now);
-    state.rows.extend(world.gossip(4).state(now).rows);
+    let mut state = world.gossip(2).local_state(now);
+    state.rows.extend(world.gossip(4).local_state(now).rows);
     state.rows[0].meta.as_mut().expect("its own").tags = Default::default();
     world.with(address(1), |gossip| {
         let request = wire::write(&Numbered { number: 1, content: Request::PushPull { target: id(1), state } });

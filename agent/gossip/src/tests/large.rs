@@ -2,7 +2,7 @@
 
 use super::world::{World, address, id, name};
 use crate::identity::{LOOKUPS, WireState};
-use crate::merge::SLICE;
+use crate::merge::SLICE_ROWS;
 use crate::seal::Kind;
 use crate::wire::{self, Item, NodeMeta, Numbered, PushPull, Request, Response, Row};
 use crate::{Gossip, GossipConfig, Identity, MemberEvent, MemberStatus, Output};
@@ -96,14 +96,14 @@ fn joining_a_large_cluster_costs_each_member_the_same() {
     let large = joined(16_000).1;
     eprintln!("{small:?}, {large:?}");
     assert!(large.looks < 3 * small.looks, "foca does not search through all members for each");
-    assert!(large.most <= SLICE && small.most <= SLICE, "no turn is long");
+    assert!(large.most <= SLICE_ROWS && small.most <= SLICE_ROWS, "no turn is long");
     assert!(large.lists < 16, "the list is not made anew for each slice");
 }
 
 #[test]
 fn a_push_pull_without_news_changes_nothing() {
     let (mut gossip, _) = joined(4000);
-    let again = gossip.state(NOW);
+    let again = gossip.local_state(NOW);
     LOOKUPS.set(0);
     gossip.outputs();
     gossip.merge(NOW, again, None);
@@ -121,12 +121,12 @@ fn a_large_cluster_is_probed_by_samples() {
         world.run(60);
         assert_eq!(world.failures(), [], "seed {seed}");
         world.assert_alive(&(1..=16).collect::<Vec<_>>());
-        assert!((1..=16).all(|n| world.gossip(n).swim.num_members() == 8));
+        assert!((1..=16).all(|n| world.gossip(n).foca.num_members() == 8));
         world.kill(7);
         world.run(40);
         for n in (1..=16).filter(|n| *n != 7) {
             assert_eq!(world.status(n, 7), Some(MemberStatus::Dead), "seed {seed}: as {n} sees it");
-            assert_eq!(world.gossip(n).swim.num_members(), 8);
+            assert_eq!(world.gossip(n).foca.num_members(), 8);
         }
         assert!(world.failures().iter().all(|(_, _, failed)| *failed == name(7)));
         world.start(7);

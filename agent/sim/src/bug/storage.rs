@@ -30,9 +30,9 @@ impl Storage for BuggyStorage {
             }
             Bug::AckBeforeSync => self.inner.write(batch, states, false),
             Bug::PromiseNotPersisted => {
-                let kept = batch.iter().filter(|write| !matches!(write, Write::Promise(Some(_))));
-                let kept: Vec<Write> = kept.cloned().collect();
-                self.inner.write(&kept, states, sync)
+                let writes = batch.iter().filter(|write| !matches!(write, Write::Promise(Some(_))));
+                let writes: Vec<Write> = writes.cloned().collect();
+                self.inner.write(&writes, states, sync)
             }
             Bug::SnapshotOfEarlier => {
                 let mut earlier = states.clone();

@@ -57,16 +57,16 @@ impl File {
         let pending = std::mem::take(&mut self.pending);
         let count = pending.len() as u64;
         // No change, all, the first ones, or a random selection.
-        let kept = match rng.below(4) {
+        let complete_count = match rng.below(4) {
             0 => 0,
             1 => count,
             _ => rng.below(count + 1),
         };
-        let any = rng.below(2) == 0;
+        let is_reordered = rng.below(2) == 0;
         for (at, change) in (0..).zip(&pending) {
             match change {
                 Change::Length(length) => {
-                    if at < kept || (any && rng.below(2) == 0) {
+                    if at < complete_count || (is_reordered && rng.below(2) == 0) {
                         self.synced.resize(*length, 0);
                     }
                 }
@@ -74,9 +74,11 @@ impl File {
                     let (head, rest) = data.split_at(data.len().min(SECTOR - offset % SECTOR));
                     let mut start = *offset;
                     for sector in std::iter::once(head).chain(rest.chunks(SECTOR)) {
-                        let lands = at < kept || ((any || at == kept) && rng.below(2) == 0);
-                        if let Some(room) = self.synced.get_mut(start..start + sector.len()).filter(|_| lands) {
-                            room.copy_from_slice(sector);
+                        let reaches_disk =
+                            at < complete_count || ((is_reordered || at == complete_count) && rng.below(2) == 0);
+                        if let Some(target) = self.synced.get_mut(start..start + sector.len()).filter(|_| reaches_disk)
+                        {
+                            target.copy_from_slice(sector);
                         }
                         start += sector.len();
                     }

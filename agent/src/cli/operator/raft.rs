@@ -141,9 +141,9 @@ fn confirm_on_terminal(plan: &str) -> bool {
     if !stdin.is_terminal() || !stderr.is_terminal() {
         return false;
     }
-    let asked = write!(crate::cli::terminal::stderr(), "{plan}\nGo on? Type yes: ").and_then(|()| stderr.flush());
+    let prompted = write!(crate::cli::terminal::stderr(), "{plan}\nGo on? Type yes: ").and_then(|()| stderr.flush());
     let mut answer = String::new();
-    asked.is_ok() && stdin.read_line(&mut answer).is_ok() && answer.trim() == "yes"
+    prompted.is_ok() && stdin.read_line(&mut answer).is_ok() && answer.trim() == "yes"
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
