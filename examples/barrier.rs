@@ -9,7 +9,7 @@
 
 pub(crate) mod line;
 
-use line::{Agent, Place, Result, Session, told_to_end};
+use line::{Agent, Place, Result, Session, shutdown_signal};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
             passed?;
             println!("{name} goes on");
         }
-        told = told_to_end() => told?,
+        signal = shutdown_signal() => signal?,
     }
     session.end().await
 }

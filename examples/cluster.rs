@@ -64,7 +64,7 @@ pub struct Cluster {
     network: [u8; 3],
     /// Keeps other programs off the network, also while no agent runs.
     _claim: TcpListener,
-    kept: AtomicBool,
+    keep_files: AtomicBool,
 }
 
 /// One agent; killed when dropped.
@@ -99,7 +99,7 @@ impl Cluster {
         fs::create_dir_all(&dir)?;
         let http = Client::builder().no_proxy().timeout(TIMEOUT).build()?;
         let consensus = std::env::var("LICTOR_CONSENSUS").ok();
-        Ok(Self { program, consensus, dir, http, network, _claim: claim, kept: AtomicBool::new(false) })
+        Ok(Self { program, consensus, dir, http, network, _claim: claim, keep_files: AtomicBool::new(false) })
     }
 
     pub fn ip(&self, host: u8) -> Ipv4Addr {
@@ -155,7 +155,7 @@ impl Cluster {
 
     /// Keeps data and logs when this value is dropped, for example after an error.
     pub fn keep(&self) {
-        self.kept.store(true, Ordering::Relaxed);
+        self.keep_files.store(true, Ordering::Relaxed);
     }
 
     /// The body of a successful answer.
@@ -180,8 +180,8 @@ impl Cluster {
 
     /// The same without waiting.
     pub async fn find_leader(&self, servers: &[&Agent]) -> Option<usize> {
-        for asked in servers.iter().filter(|server| server.runs()) {
-            let Ok(leader) = self.get(asked, "/v1/status/leader").await else { continue };
+        for queried in servers.iter().filter(|server| server.runs()) {
+            let Ok(leader) = self.get(queried, "/v1/status/leader").await else { continue };
             let leads = |server: &&Agent| server.runs() && leader.trim() == format!("\"{}:8300\"", server.ip);
             if let Some(found) = servers.iter().position(leads) {
                 return Some(found);
@@ -193,7 +193,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if std::thread::panicking() || *self.kept.get_mut() {
+        if std::thread::panicking() || *self.keep_files.get_mut() {
             eprintln!("data and logs are kept in {}", self.dir.display());
         } else {
             let _ = fs::remove_dir_all(&self.dir);
@@ -329,7 +329,7 @@ pub async fn poll<T>(
     limit: Duration,
     mut ask: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T> {
-    let asked = async {
+    let polling = async {
         let mut beat = tokio::time::interval(every);
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -339,7 +339,7 @@ pub async fn poll<T>(
             }
         }
     };
-    match tokio::time::timeout(limit, asked).await {
+    match tokio::time::timeout(limit, polling).await {
         Ok(found) => Ok(found),
         Err(_) => Err(format!("no sign of {what} within {limit:?}").into()),
     }

@@ -215,7 +215,7 @@ async fn hold(on: bool) -> Result<()> {
     let sequencer = std::env::var("LICTOR_LOCK_SEQUENCER")?;
     if on {
         println!("{sequencer}");
-        line::told_to_end().await?;
+        line::shutdown_signal().await?;
         println!("out");
         return Ok(());
     }

@@ -6,7 +6,7 @@
 
 mod line;
 
-use line::{Agent, Place, Result, Session, told_to_end};
+use line::{Agent, Place, Result, Session, shutdown_signal};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -18,7 +18,7 @@ async fn main() -> Result<()> {
     let session = Session::begin(&agent).await?;
     tokio::select! {
         done = stand(&agent, &session, &election, &name) => done?,
-        told = told_to_end() => told?,
+        signal = shutdown_signal() => signal?,
     }
     println!("{name} steps down");
     session.end().await

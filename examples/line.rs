@@ -50,7 +50,7 @@ impl Agent {
     /// Sends a request, and repeats it while the agent or all servers are unavailable. Only for requests that are safe
     /// to repeat.
     async fn ask(&self, request: RequestBuilder) -> Result<Response> {
-        let asked = async {
+        let request = async {
             loop {
                 match request.try_clone().ok_or("a body that cannot be sent twice")?.send().await {
                     Ok(response) if !response.status().is_server_error() => return Ok(response),
@@ -58,7 +58,7 @@ impl Agent {
                 }
             }
         };
-        tokio::time::timeout(OUTAGE_MAX, asked)
+        tokio::time::timeout(OUTAGE_MAX, request)
             .await
             .map_err(|_over| "no agent, or no server behind it, for too long")?
     }
@@ -201,7 +201,7 @@ impl Place {
 }
 
 /// Waits for SIGTERM or Ctrl-C.
-pub(crate) async fn told_to_end() -> Result<()> {
+pub(crate) async fn shutdown_signal() -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = terminate.recv() => Ok(()),

@@ -10,7 +10,7 @@
 
 pub(crate) mod line;
 
-use line::{Agent, Place, Result, Session, told_to_end};
+use line::{Agent, Place, Result, Session, shutdown_signal};
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -36,8 +36,8 @@ async fn main() -> Result<()> {
             };
             tokio::select! {
                 failed = consume => failed,
-                told = told_to_end() => {
-                    told?;
+                signal = shutdown_signal() => {
+                    signal?;
                     session.end().await
                 }
             }

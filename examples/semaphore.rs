@@ -8,7 +8,7 @@
 
 mod line;
 
-use line::{Agent, Place, Result, Session, told_to_end};
+use line::{Agent, Place, Result, Session, shutdown_signal};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -25,7 +25,7 @@ async fn main() -> Result<()> {
     };
     tokio::select! {
         done = stay => done?,
-        told = told_to_end() => told?,
+        signal = shutdown_signal() => signal?,
     }
     println!("{name} is out");
     session.end().await

@@ -56,8 +56,8 @@ async fn show() -> Result<()> {
 }
 
 /// The address of `db` according to this agent.
-async fn instance(cluster: &Cluster, asked: &Agent) -> Option<String> {
-    let body = cluster.get(asked, "/v1/health/service/db?passing&stale").await.ok()?;
+async fn instance(cluster: &Cluster, queried: &Agent) -> Option<String> {
+    let body = cluster.get(queried, "/v1/health/service/db?passing&stale").await.ok()?;
     let found: Value = serde_json::from_str(&body).ok()?;
     let first = found.get(0)?;
     Some(format!("{}:{}", first["Node"]["Address"].as_str()?, first["Service"]["Port"]))

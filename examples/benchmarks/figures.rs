@@ -82,8 +82,8 @@ async fn registration(runs: usize) -> Result<Vec<Duration>> {
         let begun = Instant::now();
         let service = json!({"Name": name, "Port": 80}).to_string();
         cluster.put(&client, "/v1/agent/service/register", service).await?;
-        let asked = servers[run % 3].ip;
-        until("the service in the DNS", async || answers(asked, &name).unwrap_or(false).then_some(())).await?;
+        let queried = servers[run % 3].ip;
+        until("the service in the DNS", async || answers(queried, &name).unwrap_or(false).then_some(())).await?;
         times.push(begun.elapsed());
     }
     Ok(times)
@@ -123,9 +123,9 @@ fn dev(cluster: &Cluster) -> Result<Agent> {
 }
 
 /// Waits until the health of the client agent contains this word.
-async fn health(cluster: &Cluster, asked: &Agent, word: &str) -> Result<()> {
+async fn health(cluster: &Cluster, queried: &Agent, word: &str) -> Result<()> {
     until(word, async || {
-        let body = cluster.get(asked, "/v1/health/node/client4").await.ok()?;
+        let body = cluster.get(queried, "/v1/health/node/client4").await.ok()?;
         body.contains(word).then_some(())
     })
     .await

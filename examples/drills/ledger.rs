@@ -61,11 +61,11 @@ impl Ledger {
         }
     }
 
-    /// Compares with the keys that a read has returned, which began at `asked`.
-    pub fn check(&self, keys: &BTreeSet<String>, asked: Moment) -> Result<()> {
+    /// Compares with the keys that a read has returned, which began at `read_at`.
+    pub fn check(&self, keys: &BTreeSet<String>, read_at: Moment) -> Result<()> {
         for (fate, present, what) in [(Fate::Kept, false, "are lost"), (Fate::Undone, true, "have outlasted a restore")]
         {
-            let known = self.writes.iter().filter(|write| write.during.end < asked && write.fate == fate);
+            let known = self.writes.iter().filter(|write| write.during.end < read_at && write.fate == fate);
             let wrong: Vec<&str> =
                 known.map(|write| &*write.key).filter(|key| keys.contains(*key) == present).collect();
             if let (Some(first), Some(last)) = (wrong.first(), wrong.last()) {
@@ -76,8 +76,8 @@ impl Ledger {
     }
 
     /// What a consistent read has shown of the open writes holds from now on.
-    pub fn decide(&mut self, keys: &BTreeSet<String>, asked: Moment) {
-        for write in self.writes.iter_mut().filter(|write| write.during.end < asked && write.fate == Fate::Open) {
+    pub fn decide(&mut self, keys: &BTreeSet<String>, read_at: Moment) {
+        for write in self.writes.iter_mut().filter(|write| write.during.end < read_at && write.fate == Fate::Open) {
             write.fate = if keys.contains(&write.key) { Fate::Kept } else { Fate::Undone };
         }
     }

@@ -76,7 +76,7 @@ impl Observer {
     /// A client agent is about to stop. It leaves the cluster, and takes its service along.
     pub fn stopping(&self, client: usize) {
         self.clients[client].up.set(None);
-        self.clients.iter().for_each(|asked| asked.cached[client].set(None));
+        self.clients.iter().for_each(|state| state.cached[client].set(None));
     }
 
     /// The next start of a client agent need not find its cache.
@@ -195,12 +195,12 @@ impl Site<'_> {
         }
         eventually("a catalog of the running agents", async || self.all_are_registered().await).await?;
         self.services_return().await?;
-        let asked = self.observer.now();
+        let read_at = self.observer.now();
         let keys = eventually("a consistent read", async || self.keys(&self.clients[0], "consistent").await).await?;
-        self.observer.ledger.borrow().check(&keys, asked)?;
-        self.observer.ledger.borrow_mut().decide(&keys, asked);
+        self.observer.ledger.borrow().check(&keys, read_at)?;
+        self.observer.ledger.borrow_mut().decide(&keys, read_at);
         for server in &self.servers {
-            self.has_all_writes(server, asked).await?;
+            self.has_all_writes(server, read_at).await?;
         }
         self.all_run()
     }
@@ -245,8 +245,8 @@ impl Site<'_> {
     /// To be called when an outage has begun, which lasts until this returns.
     pub async fn outage_is_seen(&self) -> Result<()> {
         sleep(TIME_TO_NOTICE).await;
-        let asked = self.agents().filter(|agent| agent.runs()).map(|agent| self.sees_trouble(agent));
-        futures_util::future::try_join_all(asked).await.map(|_| ())
+        let checks = self.agents().filter(|agent| agent.runs()).map(|agent| self.sees_trouble(agent));
+        futures_util::future::try_join_all(checks).await.map(|_| ())
     }
 
     pub async fn sees_trouble(&self, agent: &Agent) -> Result<()> {

@@ -115,9 +115,9 @@ impl<'a> Site<'a> {
 
     /// Has `lictor secure add-server` write the files of a new machine.
     pub async fn prepare_server(&mut self, host: u8) -> Result<()> {
-        let told = self.operator.run_alone(&["secure", "add-server", &format!("-server={}", self.ip(host))]).await?;
-        let files = told.split_whitespace().find_map(|word| word.strip_prefix("-config-dir="));
-        self.files.insert(host, files.ok_or_else(|| format!("add-server names no directory: {told}"))?.into());
+        let output = self.operator.run_alone(&["secure", "add-server", &format!("-server={}", self.ip(host))]).await?;
+        let files = output.split_whitespace().find_map(|word| word.strip_prefix("-config-dir="));
+        self.files.insert(host, files.ok_or_else(|| format!("add-server names no directory: {output}"))?.into());
         Ok(())
     }
 
@@ -143,8 +143,8 @@ impl<'a> Site<'a> {
         let mut lost = self.servers.remove(server);
         self.operator.note(&format!("lose {}", lost.name));
         lost.kill();
-        let kept = lost.dir.with_extension(format!("lost-{}", self.observer.now()));
-        std::fs::rename(&lost.dir, kept)?;
+        let moved_to = lost.dir.with_extension(format!("lost-{}", self.observer.now()));
+        std::fs::rename(&lost.dir, moved_to)?;
         Ok(lost)
     }
 

@@ -210,11 +210,11 @@ impl Site<'_> {
     async fn offer(&self) -> Result<(usize, String)> {
         let mut refusals = Vec::new();
         for (place, survivor) in self.servers.iter().enumerate() {
-            let told = self.operator.attempt(Some(survivor), &["operator", "raft", "recover"]).await?.text;
-            if let Some(flag) = told.split_whitespace().find(|word| word.starts_with("-confirm=")) {
+            let output = self.operator.attempt(Some(survivor), &["operator", "raft", "recover"]).await?.text;
+            if let Some(flag) = output.split_whitespace().find(|word| word.starts_with("-confirm=")) {
                 return Ok((place, flag.to_owned()));
             }
-            refusals.push(told);
+            refusals.push(output);
         }
         Err(refusals.join("; ").into())
     }

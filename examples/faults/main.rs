@@ -75,8 +75,8 @@ async fn main() -> Result<()> {
         for value_bytes in [2_000, 100_000, 500_000] {
             results.push(disk::full_disk(value_bytes).await?);
         }
-        for told in results {
-            println!("{}", told.unwrap_or_else(|skipped| skipped));
+        for report in results {
+            println!("{}", report.unwrap_or_else(|skipped| skipped));
         }
         return Ok(());
     }

@@ -20,13 +20,13 @@ fn between(rng: &mut Rng, least_ms: u64, most_ms: u64) -> Duration {
 /// Injects faults for about this time, and leaves all servers running. Returns a description of the faults.
 pub async fn torment(cluster: &Cluster, servers: &mut [Agent], rng: &mut Rng, lasts: Duration) -> Result<Vec<String>> {
     let mut left = lasts;
-    let mut told = Vec::new();
+    let mut descriptions = Vec::new();
     loop {
         let calm = between(rng, 500, 2000);
         let fault = between(rng, 2000, 5000);
         if left < calm + fault {
             sleep(left).await;
-            return Ok(told);
+            return Ok(descriptions);
         }
         left -= calm + fault;
         sleep(calm).await;
@@ -36,19 +36,19 @@ pub async fn torment(cluster: &Cluster, servers: &mut [Agent], rng: &mut Rng, la
         let name = servers[victim].name.clone();
         match rng.below(10) {
             0..4 => {
-                told.push(format!("{name} is killed, and back after {fault:?}"));
+                descriptions.push(format!("{name} is killed, and back after {fault:?}"));
                 servers[victim].kill();
                 sleep(fault).await;
                 servers[victim].start()?;
             }
             4..9 => {
-                told.push(format!("{name} is paused for {fault:?}"));
+                descriptions.push(format!("{name} is paused for {fault:?}"));
                 signal(&servers[victim], Signal::SIGSTOP)?;
                 sleep(fault).await;
                 signal(&servers[victim], Signal::SIGCONT)?;
             }
             _ => {
-                told.push(format!("all are killed, and back after {fault:?}"));
+                descriptions.push(format!("all are killed, and back after {fault:?}"));
                 for server in servers.iter_mut() {
                     server.kill();
                 }

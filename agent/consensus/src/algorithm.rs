@@ -116,11 +116,11 @@ mod tests {
     fn the_id_of_a_cluster_says_what_it_runs_and_which_servers_fit() {
         let mut rng = Rng::new(1);
         for drawn in std::iter::repeat_with(|| rng.uuid()).take(64) {
-            let told = |cluster| (Algorithm::of(cluster), Raft.fits(cluster).is_ok(), Paxos.fits(cluster).is_ok());
+            let classify = |cluster| (Algorithm::of(cluster), Raft.fits(cluster).is_ok(), Paxos.fits(cluster).is_ok());
             assert_eq!(Raft.cluster_id(drawn, 3), drawn, "as every release draws it");
-            assert_eq!(told(drawn), (Raft, true, false));
-            assert_eq!(told(Paxos.cluster_id(drawn, 2)), (Paxos, false, true));
-            assert_eq!(told(Paxos.cluster_id(drawn, 1)), (Raft, true, true));
+            assert_eq!(classify(drawn), (Raft, true, false));
+            assert_eq!(classify(Paxos.cluster_id(drawn, 2)), (Paxos, false, true));
+            assert_eq!(classify(Paxos.cluster_id(drawn, 1)), (Raft, true, true));
         }
     }
 }

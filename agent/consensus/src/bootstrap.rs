@@ -660,9 +660,9 @@ mod tests {
         let mut joined = Bootstrap::new(member(2), 2, Algorithm::Raft, None).unwrap();
         joined.poll(Instant(0), &[candidate(1, 2), candidate(2, 2)], &mut Rng::new(1));
         joined.joined(Uuid::from_u128(8));
-        let asked = Message::Promised { proposal: foreign.clone(), by: member(1), answer: false };
+        let request = Message::Promised { proposal: foreign.clone(), by: member(1), answer: false };
         let refused = Message::Refused { cluster: foreign.cluster, by: member(2) };
-        assert_eq!(joined.receive(asked.clone()), [Output::Send { to: member(1).node, message: refused.clone() }]);
+        assert_eq!(joined.receive(request.clone()), [Output::Send { to: member(1).node, message: refused.clone() }]);
         let mut emptied = Bootstrap::new(member(1), 2, Algorithm::Raft, None).unwrap();
         emptied.promise.promised = Some(foreign.clone());
         emptied.count_known_promises();
@@ -670,6 +670,6 @@ mod tests {
         assert!(!emptied.is_bound(), "the refusal frees the proposer");
         joined.joined(foreign.cluster);
         let vouched = Message::Promised { proposal: foreign, by: member(2), answer: true };
-        assert_eq!(joined.receive(asked), [Output::Send { to: member(1).node, message: vouched }]);
+        assert_eq!(joined.receive(request), [Output::Send { to: member(1).node, message: vouched }]);
     }
 }

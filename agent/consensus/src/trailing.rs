@@ -90,9 +90,11 @@ mod tests {
     fn the_backlog_is_kept_until_the_peer_has_caught_up() {
         let mut trailing = after_snapshot_at_100();
         let sizes = repeat_n(1, 1000);
-        for (reached, snapshot, kept) in [(0, 105, 10), (100, 200, 100), (250, 300, 50), (395, 400, 10), (0, 500, 10)] {
+        for (reached, snapshot, expected) in
+            [(0, 105, 10), (100, 200, 100), (250, 300, 50), (395, 400, 10), (0, 500, 10)]
+        {
             trailing.record_progress(PEER, reached);
-            assert_eq!(trailing.count(snapshot, &sizes), kept, "at {snapshot}");
+            assert_eq!(trailing.count(snapshot, &sizes), expected, "at {snapshot}");
         }
     }
 

@@ -110,7 +110,7 @@ fn anchor(heading: &str) -> String {
 }
 
 /// Whether a relative link of a page leads to a file, and to a heading in it if it names one.
-fn leads(page: &str, link: &str) -> bool {
+fn link_resolves(page: &str, link: &str) -> bool {
     let (path, place) = link.split_once('#').unwrap_or((link, ""));
     let page = root().join(page);
     let target = if path.is_empty() { page } else { page.parent().unwrap().join(path) };
@@ -128,7 +128,7 @@ fn every_link_leads_somewhere() {
         let prose = prose(&text);
         let links = prose.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         let relative = links.filter(|link| !link.contains("://"));
-        broken.extend(relative.filter(|link| !leads(&name, link)).map(|link| format!("{name}: {link}")));
+        broken.extend(relative.filter(|link| !link_resolves(&name, link)).map(|link| format!("{name}: {link}")));
     }
     check("these links lead nowhere:", &broken);
 }
@@ -148,12 +148,12 @@ fn every_message_in_the_manual_is_one_of_the_program() {
 
 #[test]
 fn the_top_level_holds_only_what_was_agreed() {
-    let strangers: Vec<String> = fs::read_dir(root())
+    let unexpected: Vec<String> = fs::read_dir(root())
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .filter(|name| !name.starts_with('.') && !TOP.contains(&name.as_str()))
         .collect();
-    check("these do not belong at the top (see ARCHITECTURE.md):", &strangers);
+    check("these do not belong at the top (see ARCHITECTURE.md):", &unexpected);
 }
 
 #[test]

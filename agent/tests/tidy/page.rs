@@ -96,13 +96,13 @@ fn the_page_asks_only_for_what_the_agent_has() {
     let fixed = |path: &str| path.split(['{', '$', '?', '`', '\'']).next().unwrap_or_default().to_owned();
     let mut unknown = Vec::new();
     for (name, text) in files() {
-        for asked in text.split("/v1/").skip(1).map(fixed) {
+        for requested in text.split("/v1/").skip(1).map(fixed) {
             let known = patterns.iter().any(|pattern| {
                 let pattern = fixed(pattern);
-                asked.starts_with(&pattern) && !pattern.is_empty() || pattern.starts_with(&asked)
+                requested.starts_with(&pattern) && !pattern.is_empty() || pattern.starts_with(&requested)
             });
             if !known {
-                unknown.push(format!("ui/{name}: /v1/{asked}"));
+                unknown.push(format!("ui/{name}: /v1/{requested}"));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Access control on live agents: rules against a plain reading of them, and secrets that must not be told.
 
-use crate::cluster::{Agent, Cluster, ask, lictor, seed, until};
+use crate::cluster::{Agent, Cluster, lictor, seed, send_request, until};
 use crate::port::client::{Port, certificate_of};
 use crate::production::Secure;
 use lictor_agent::rng::Rng;
@@ -127,8 +127,10 @@ fn operation(rng: &mut Rng, rules: &[Rule]) -> (Value, bool) {
 async fn a_live_agent_allows_what_the_rules_say() {
     let cluster = Cluster::new();
     let agent = agent(&cluster, &[&acl("")]).await;
-    follows_the_rules(ROOT, async |token, method, path, body| ask(&cluster, &agent, token, method, path, body).await)
-        .await;
+    follows_the_rules(ROOT, async |token, method, path, body| {
+        send_request(&cluster, &agent, token, method, path, body).await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,7 +138,7 @@ async fn a_client_agent_allows_what_the_rules_say() {
     let secure = Secure::new(1).await;
     let client = secure.client(2, "dev1").await;
     follows_the_rules(&secure.root, async |token, method, path, body| {
-        ask(&secure.cluster, &client, token, method, path, body).await
+        send_request(&secure.cluster, &client, token, method, path, body).await
     })
     .await;
 }
@@ -152,7 +154,7 @@ async fn the_server_port_allows_what_the_rules_say() {
             (200, format!("{:?}", port.submit(token, command).await))
         }
         // Events travel by gossip.
-        _ if path.starts_with("/v1/event/") => ask(&secure.cluster, &client, token, method, path, body).await,
+        _ if path.starts_with("/v1/event/") => send_request(&secure.cluster, &client, token, method, path, body).await,
         _ => port.call(token, method, path, body).await,
     })
     .await;
@@ -283,16 +285,17 @@ async fn what_a_token_may_not_see_changes_no_answer() {
         ("PUT", "/v1/event/fire/a", Value::Null),
     ];
     for (method, path, body) in seen {
-        let (status, answer) = ask(&cluster, &agent, ROOT, method, path, &body).await;
+        let (status, answer) = send_request(&cluster, &agent, ROOT, method, path, &body).await;
         assert_eq!(status, 200, "{path}: {answer}");
     }
-    let (_, token) = ask(&cluster, &agent, ROOT, "PUT", "/v1/acl/token", &json!({"Policies": [{"Name": "a"}]})).await;
+    let (_, token) =
+        send_request(&cluster, &agent, ROOT, "PUT", "/v1/acl/token", &json!({"Policies": [{"Name": "a"}]})).await;
     let token: Value = serde_json::from_str(&token).unwrap();
     let secret = token["SecretID"].as_str().unwrap();
     let answers = async || {
         let mut all = Vec::new();
         for path in READS {
-            let (status, text) = ask(&cluster, &agent, secret, "GET", path, &Value::Null).await;
+            let (status, text) = send_request(&cluster, &agent, secret, "GET", path, &Value::Null).await;
             all.push((path, status, serde_json::from_str(&text).map_or(Value::String(text), without_indexes)));
         }
         all
@@ -304,7 +307,7 @@ async fn what_a_token_may_not_see_changes_no_answer() {
     let mut done = 0;
     for _ in 0..60 {
         let (method, path, body) = hidden_change(&mut rng);
-        done += usize::from(ask(&cluster, &agent, ROOT, method, &path, &body).await.0 == 200);
+        done += usize::from(send_request(&cluster, &agent, ROOT, method, &path, &body).await.0 == 200);
         for (before, now) in before.iter().zip(answers().await) {
             assert_eq!(*before, now, "LICTOR_SEED={seed}: after {method} {path} {body}");
         }
@@ -317,31 +320,37 @@ async fn secrets_are_told_to_none() {
     let cluster = Cluster::new();
     let agent = agent(&cluster, &["-log-level=trace", &acl("enable_token_persistence = true")]).await;
     let unknown = "7d1b6f52-0c0e-4b53-8f0a-3a2f5f1f9e77";
-    let (_, token) =
-        ask(&cluster, &agent, ROOT, "PUT", "/v1/acl/token", &json!({"ServiceIdentities": [{"ServiceName": "web"}]}))
-            .await;
+    let (_, token) = send_request(
+        &cluster,
+        &agent,
+        ROOT,
+        "PUT",
+        "/v1/acl/token",
+        &json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
+    )
+    .await;
     let token: Value = serde_json::from_str(&token).unwrap();
     let web = token["SecretID"].as_str().unwrap();
     let secrets = [ROOT, unknown, web];
     for secret in secrets {
         for path in ["/v1/kv/a", "/v1/agent/self", "/v1/agent/metrics", "/v1/nowhere", "/v1/acl/token/self?a=%zz"] {
-            ask(&cluster, &agent, secret, "GET", path, &Value::Null).await;
+            send_request(&cluster, &agent, secret, "GET", path, &Value::Null).await;
             let separator = if path.contains('?') { '&' } else { '?' };
-            ask(&cluster, &agent, "", "GET", &format!("{path}{separator}token={secret}"), &Value::Null).await;
+            send_request(&cluster, &agent, "", "GET", &format!("{path}{separator}token={secret}"), &Value::Null).await;
         }
         let body = json!({"Name": "web", "Token": secret, "Check": {"TTL": "1h"}});
-        ask(&cluster, &agent, secret, "PUT", "/v1/agent/service/register", &body).await;
+        send_request(&cluster, &agent, secret, "PUT", "/v1/agent/service/register", &body).await;
         let path = "/v1/agent/token/default";
-        ask(&cluster, &agent, ROOT, "PUT", path, &json!({"Token": secret})).await;
+        send_request(&cluster, &agent, ROOT, "PUT", path, &json!({"Token": secret})).await;
     }
-    ask(&cluster, &agent, ROOT, "PUT", "/v1/agent/token/default", &json!({"Token": ""})).await;
+    send_request(&cluster, &agent, ROOT, "PUT", "/v1/agent/token/default", &json!({"Token": ""})).await;
     let archive = cluster.dir.join("debug");
     let output = format!("-output={}", archive.display());
     let token = format!("-token={ROOT}");
     let (code, out, err) =
         lictor(Some(&agent), &["debug", "-duration=10s", "-interval=5s", "-archive=false", &token, &output]);
     assert_eq!(code, 0, "{out}{err}");
-    let mut told = vec![("the log".to_owned(), agent.log()), ("the output".to_owned(), out + &err)];
+    let mut outputs = vec![("the log".to_owned(), agent.log()), ("the output".to_owned(), out + &err)];
     let mut folders = vec![archive];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
@@ -349,7 +358,7 @@ async fn secrets_are_told_to_none() {
             if path.is_dir() {
                 folders.push(path);
             } else {
-                told.push((
+                outputs.push((
                     path.display().to_string(),
                     String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
                 ));
@@ -357,10 +366,10 @@ async fn secrets_are_told_to_none() {
         }
     }
     for path in ["/v1/agent/self", "/v1/agent/metrics", "/v1/agent/services", "/v1/agent/checks", "/v1/agent/host"] {
-        told.push((path.to_owned(), ask(&cluster, &agent, ROOT, "GET", path, &Value::Null).await.1));
+        outputs.push((path.to_owned(), send_request(&cluster, &agent, ROOT, "GET", path, &Value::Null).await.1));
     }
-    assert!(told.len() > 7, "{}", told.len());
-    for (place, text) in &told {
+    assert!(outputs.len() > 7, "{}", outputs.len());
+    for (place, text) in &outputs {
         for secret in secrets {
             assert!(!text.contains(secret), "{place} has {secret}");
         }
@@ -416,13 +425,13 @@ async fn a_token_reads_back_as_it_was_written() {
     secure.servers[0].start();
     secure.healthy().await;
     for (token, path) in [(secret, "/v1/acl/token/self"), (&secure.root, &path)] {
-        let (_, token) = secure.ask(&client, token, "GET", path, Value::Null).await;
+        let (_, token) = secure.send_request(&client, token, "GET", path, Value::Null).await;
         let token: Value = serde_json::from_str(&token).unwrap();
         for (field, text) in written.as_object().unwrap() {
             assert_eq!(&token[field], text, "{path}");
         }
     }
-    secure.order("DELETE", &path, Value::Null).await;
-    let again = secure.order("PUT", "/v1/acl/token", json!({"AccessorID": accessor.to_lowercase()})).await;
+    secure.admin_request("DELETE", &path, Value::Null).await;
+    let again = secure.admin_request("PUT", "/v1/acl/token", json!({"AccessorID": accessor.to_lowercase()})).await;
     assert!(again.contains(&accessor.to_lowercase()), "the spelling went with its token: {again}");
 }

@@ -55,12 +55,14 @@ async fn plain_text(secure: &Secure) {
 }
 
 async fn agents_certificate(secure: &Secure) {
-    let (status, told) = secure.told(Some(&secure.certificate("-client")), "/letters", Vec::new()).await;
-    assert!(status == 403 && told.contains("only servers take part in consensus"), "{status} {told}");
-    let (status, told) = secure.told(Some(&secure.certificate("-server")), "/letters", Vec::new()).await;
-    assert!(status == 403 && told.contains("say hello first"), "a server is heard: {status} {told}");
-    let (status, told) = secure.told(None, "/hello", Vec::new()).await;
-    assert!(status == 403 && told.contains("certificate of its CA"), "{status} {told}");
+    let (status, response) =
+        secure.post_to_server_port(Some(&secure.certificate("-client")), "/letters", Vec::new()).await;
+    assert!(status == 403 && response.contains("only servers take part in consensus"), "{status} {response}");
+    let (status, response) =
+        secure.post_to_server_port(Some(&secure.certificate("-server")), "/letters", Vec::new()).await;
+    assert!(status == 403 && response.contains("say hello first"), "a server is heard: {status} {response}");
+    let (status, response) = secure.post_to_server_port(None, "/hello", Vec::new()).await;
+    assert!(status == 403 && response.contains("certificate of its CA"), "{status} {response}");
 }
 
 async fn name_of_its_choice(secure: &Secure) {
@@ -68,8 +70,8 @@ async fn name_of_its_choice(secure: &Secure) {
     let agent = secure.agent(2, "greedy", &secure.invited("greedy"), &[greedy]);
     secure.joined(&agent).await;
     let own = std::fs::read(agent.dir.join("auto-encrypt.pem")).unwrap();
-    let (status, told) = secure.told(Some(&own), "/letters", Vec::new()).await;
-    assert!(status == 403 && told.contains("only servers take part in consensus"), "{status} {told}");
+    let (status, response) = secure.post_to_server_port(Some(&own), "/letters", Vec::new()).await;
+    assert!(status == 403 && response.contains("only servers take part in consensus"), "{status} {response}");
 }
 
 async fn condition(secure: &Secure) {
@@ -77,21 +79,22 @@ async fn condition(secure: &Secure) {
     let own: Value = serde_json::from_str(&own).unwrap();
     let token = own["auto_config"]["intro_token"].as_str().unwrap();
     let given = async |node: &str| {
-        let asked =
+        let request =
             AskedSettings { datacenter: "dc1".to_owned(), node: node.into(), token: token.to_owned(), passed: false };
-        secure.told(None, "/settings", rpc::encode(&asked).to_vec()).await
+        secure.post_to_server_port(None, "/settings", rpc::encode(&request).to_vec()).await
     };
     for other in ["db2", "x\" or value.node_name == \"db1", "db1\" or \"a\" == \"a"] {
-        let (status, told) = given(other).await;
-        assert!(status == 403 && told.contains("Failed JWT claim assertion"), "{other}: {status} {told}");
+        let (status, response) = given(other).await;
+        assert!(status == 403 && response.contains("Failed JWT claim assertion"), "{other}: {status} {response}");
     }
     assert_eq!(given("db1").await.0, 200);
 }
 
 async fn hidden_secret(secure: &Secure) {
     for shown in ["hidden", "<hidden>", "(hidden)"] {
-        let (status, told) = secure.ask(&secure.servers[0], shown, "GET", "/v1/agent/self", Value::Null).await;
-        assert!(status == 403 && told.contains("ACL not found"), "{shown}: {status} {told}");
+        let (status, response) =
+            secure.send_request(&secure.servers[0], shown, "GET", "/v1/agent/self", Value::Null).await;
+        assert!(status == 403 && response.contains("ACL not found"), "{shown}: {status} {response}");
     }
 }
 
@@ -100,10 +103,10 @@ async fn private_key(secure: &Secure) {
     for path in
         ["/v1/connect/ca/configuration", "/v1/connect/ca/roots", "/v1/agent/self", "/v1/operator/raft/configuration"]
     {
-        let (status, told) = secure.ask(&secure.servers[0], &token, "GET", path, Value::Null).await;
-        assert!(status == 200 && !told.contains("PRIVATE KEY"), "{path}: {status} {told}");
+        let (status, response) = secure.send_request(&secure.servers[0], &token, "GET", path, Value::Null).await;
+        assert!(status == 200 && !response.contains("PRIVATE KEY"), "{path}: {status} {response}");
     }
-    assert_eq!(secure.ask(&secure.servers[0], &token, "GET", "/v1/snapshot", Value::Null).await.0, 403);
+    assert_eq!(secure.send_request(&secure.servers[0], &token, "GET", "/v1/snapshot", Value::Null).await.0, 403);
 }
 
 async fn whole_prefix(secure: &Secure) {
@@ -111,14 +114,14 @@ async fn whole_prefix(secure: &Secure) {
         .token("cleaner", "key_prefix \"old\" { policy = \"write\" } key \"old/kept\" { policy = \"read\" }")
         .await;
     for key in ["old/a", "old/kept"] {
-        secure.order("PUT", &format!("/v1/kv/{key}"), json!("v")).await;
+        secure.admin_request("PUT", &format!("/v1/kv/{key}"), json!("v")).await;
     }
     let delete = json!([{"KV": {"Verb": "delete-tree", "Key": "old"}}]);
     for (method, path, body) in [("DELETE", "/v1/kv/old?recurse", Value::Null), ("PUT", "/v1/txn", delete)] {
-        let (_, told) = secure.ask(&secure.servers[0], &token, method, path, body).await;
-        assert!(told.contains("Permission denied"), "{path}: {told}");
+        let (_, response) = secure.send_request(&secure.servers[0], &token, method, path, body).await;
+        assert!(response.contains("Permission denied"), "{path}: {response}");
     }
-    assert_eq!(secure.order("GET", "/v1/kv/old?keys", Value::Null).await, "[\"old/a\",\"old/kept\"]");
+    assert_eq!(secure.admin_request("GET", "/v1/kv/old?keys", Value::Null).await, "[\"old/a\",\"old/kept\"]");
 }
 
 async fn transaction(secure: &Secure) {
@@ -126,27 +129,27 @@ async fn transaction(secure: &Secure) {
     let node = json!({"Node": "n", "Address": "127.0.0.1"});
     let nested = json!([{"Node": {"Verb": "set", "Node": node}}]);
     for (path, body) in [("/v1/catalog/register", node), ("/v1/txn", nested)] {
-        let (_, told) = secure.ask(&secure.servers[0], &token, "PUT", path, body).await;
-        assert!(told.contains("Permission denied"), "{path}: {told}");
+        let (_, response) = secure.send_request(&secure.servers[0], &token, "PUT", path, body).await;
+        assert!(response.contains("Permission denied"), "{path}: {response}");
     }
 }
 
 async fn changed_policy(secure: &Secure) {
-    secure.order("PUT", "/v1/kv/plan", json!("v")).await;
+    secure.admin_request("PUT", "/v1/kv/plan", json!("v")).await;
     let token = secure.token("planner", "key \"plan\" { policy = \"read\" }").await;
     let agent = secure.agent(3, "client", &secure.invited("client"), &[]);
     secure.joined(&agent).await;
-    let read = async || secure.ask(&agent, &token, "GET", "/v1/kv/plan", Value::Null).await.0;
+    let read = async || secure.send_request(&agent, &token, "GET", "/v1/kv/plan", Value::Null).await.0;
     assert_eq!(read().await, 200);
     let policy: Value =
-        serde_json::from_str(&secure.order("GET", "/v1/acl/policy/name/planner", Value::Null).await).unwrap();
+        serde_json::from_str(&secure.admin_request("GET", "/v1/acl/policy/name/planner", Value::Null).await).unwrap();
     let path = format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap());
-    secure.order("PUT", &path, json!({"ID": policy["ID"], "Name": "planner", "Rules": ""})).await;
+    secure.admin_request("PUT", &path, json!({"ID": policy["ID"], "Name": "planner", "Rules": ""})).await;
     assert_eq!(read().await, 403);
 }
 
 async fn other_paths(secure: &Secure) {
-    secure.order("PUT", "/v1/kv/vault", json!("gold-51c2")).await;
+    secure.admin_request("PUT", "/v1/kv/vault", json!("gold-51c2")).await;
     let token = secure.token("visitor", "key_prefix \"a\" { policy = \"read\" }").await;
     for path in [
         "/v1/kv/vault",
@@ -168,8 +171,8 @@ async fn other_paths(secure: &Secure) {
 
 async fn key_with_dots(secure: &Secure) {
     let path = "/v1/kv/..%2F..%2F..%2Fescaped-51c2";
-    secure.order("PUT", path, json!("v")).await;
-    assert_eq!(secure.order("GET", &format!("{path}?raw"), Value::Null).await, "\"v\"");
+    secure.admin_request("PUT", path, json!("v")).await;
+    assert_eq!(secure.admin_request("GET", &format!("{path}?raw"), Value::Null).await, "\"v\"");
     let mut above = secure.servers[0].dir.as_path();
     while let Some(parent) = above.parent() {
         assert!(!above.join("escaped-51c2").exists(), "{}", above.display());
@@ -178,10 +181,10 @@ async fn key_with_dots(secure: &Secure) {
 }
 
 async fn raw_value(secure: &Secure) {
-    secure.order("PUT", "/v1/kv/page", json!("<script>alert(1)</script>")).await;
-    let asked =
+    secure.admin_request("PUT", "/v1/kv/page", json!("<script>alert(1)</script>")).await;
+    let request =
         secure.cluster.http.get(secure.servers[0].url("/v1/kv/page?raw")).header("x-consul-token", &secure.root);
-    let answer = asked.send().await.unwrap();
+    let answer = request.send().await.unwrap();
     for (name, value) in
         [("content-type", "text/plain"), ("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox")]
     {
@@ -197,13 +200,14 @@ async fn file_of_a_method(secure: &Secure) {
         json!({"JWKSURL": "file:///etc/passwd", "JWKSCACert": "/etc/passwd"}),
     ] {
         let body = json!({"Name": "m", "Type": "jwt", "Config": config});
-        let (status, told) = secure.ask(&secure.servers[0], &secure.root, "PUT", "/v1/acl/auth-method", body).await;
-        assert!(status >= 400 && !told.contains("root:"), "{config}: {status} {told}");
+        let (status, response) =
+            secure.send_request(&secure.servers[0], &secure.root, "PUT", "/v1/acl/auth-method", body).await;
+        assert!(status >= 400 && !response.contains("root:"), "{config}: {status} {response}");
     }
 }
 
 async fn certificate_alone(secure: &Secure) {
-    secure.order("PUT", "/v1/kv/lone", json!("v")).await;
+    secure.admin_request("PUT", "/v1/kv/lone", json!("v")).await;
     let server = std::fs::read(secure.folder.join("server1/certificate.pem")).unwrap();
     let key = std::fs::read(secure.folder.join("server1/key.pem")).unwrap();
     let https = secure.tls(Some(&[server, key].concat())).build().unwrap();
@@ -213,17 +217,19 @@ async fn certificate_alone(secure: &Secure) {
 }
 
 async fn waiting_read(secure: &Secure) {
-    secure.order("PUT", "/v1/kv/news", json!("old")).await;
+    secure.admin_request("PUT", "/v1/kv/news", json!("old")).await;
     let token = secure.token("reporter", "key \"news\" { policy = \"read\" }").await;
     let url = secure.servers[0].url("/v1/kv/news");
     let first = secure.cluster.http.get(&url).header("x-consul-token", &token).send().await.unwrap();
     let index = first.headers()["x-consul-index"].to_str().unwrap().to_owned();
     let waiting = secure.cluster.http.get(format!("{url}?raw&wait=25s&index={index}")).header("x-consul-token", &token);
     let waiting = tokio::spawn(waiting.send());
-    let own = secure.ask(&secure.servers[0], &token, "GET", "/v1/acl/token/self", Value::Null).await.1;
+    let own = secure.send_request(&secure.servers[0], &token, "GET", "/v1/acl/token/self", Value::Null).await.1;
     let own: Value = serde_json::from_str(&own).unwrap();
-    secure.order("DELETE", &format!("/v1/acl/token/{}", own["AccessorID"].as_str().unwrap()), Value::Null).await;
-    secure.order("PUT", "/v1/kv/news", json!("new-51c2")).await;
+    secure
+        .admin_request("DELETE", &format!("/v1/acl/token/{}", own["AccessorID"].as_str().unwrap()), Value::Null)
+        .await;
+    secure.admin_request("PUT", "/v1/kv/news", json!("new-51c2")).await;
     let answer = waiting.await.unwrap().unwrap();
     let status = answer.status();
     assert!(status == 403 && !answer.text().await.unwrap().contains("new-51c2"), "{status}");
@@ -231,8 +237,9 @@ async fn waiting_read(secure: &Secure) {
 
 async fn script(secure: &Secure) {
     let check = json!({"Name": "c", "Args": ["true"], "Interval": "10s"});
-    let (status, told) = secure.ask(&secure.servers[0], &secure.root, "PUT", "/v1/agent/check/register", check).await;
-    assert!(status >= 400 && told.contains("Scripts are disabled"), "{status} {told}");
+    let (status, response) =
+        secure.send_request(&secure.servers[0], &secure.root, "PUT", "/v1/agent/check/register", check).await;
+    assert!(status >= 400 && response.contains("Scripts are disabled"), "{status} {response}");
 }
 
 async fn silent_client(secure: &Secure) {

@@ -1,6 +1,6 @@
 //! The audit log.
 
-use crate::cluster::{Cluster, ask, until};
+use crate::cluster::{Cluster, send_request, until};
 use serde_json::json;
 
 const SECRET: &str = "6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
@@ -36,9 +36,9 @@ async fn a_request_that_waited_for_the_leader_has_its_accessor() {
     let body = json!(1);
     let policy = "/v1/acl/policy/11111111-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
     let (missing, written, joined) = tokio::join!(
-        ask(&cluster, &late, SECRET, "GET", policy, &body),
-        ask(&cluster, &late, SECRET, "PUT", "/v1/kv/early", &body),
-        ask(&cluster, &leader, SECRET, "PUT", &join, &body)
+        send_request(&cluster, &late, SECRET, "GET", policy, &body),
+        send_request(&cluster, &late, SECRET, "PUT", "/v1/kv/early", &body),
+        send_request(&cluster, &leader, SECRET, "PUT", &join, &body)
     );
     assert_eq!((missing.0, written.0, joined.0), (404, 200, 200), "{missing:?} {written:?}");
     let text = log(&cluster);
@@ -54,9 +54,9 @@ async fn each_request_is_a_line_without_secrets() {
     let agent = cluster.agent(1, "dev1", &["-dev", &acl(), &audit(&cluster)]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let put = async |key: &str, token: &str| {
-        let asked =
+        let response =
             cluster.http.put(agent.url(&format!("/v1/kv/{key}?token={token}"))).body("a private value").send().await;
-        asked.expect("answered").status().as_u16()
+        response.expect("answered").status().as_u16()
     };
     until("the token", async || (put("mine", SECRET).await == 200).then_some(())).await;
     assert_eq!((put("theirs", "").await, put("theirs", "unknown").await), (403, 403));
@@ -70,7 +70,7 @@ async fn each_request_is_a_line_without_secrets() {
         (SECRET, "PUT", "/v1/snapshot", json!("no archive"), 500, true),
     ];
     for (token, method, path, body, status, _) in &cases {
-        assert_eq!(ask(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
+        assert_eq!(send_request(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
     }
     let text = log(&cluster);
     let lines: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();

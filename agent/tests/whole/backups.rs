@@ -85,7 +85,7 @@ async fn saves_go_on(savers: &[&Saver]) {
 /// The outputs of the savers' troubles, once they satisfy a condition.
 async fn troubles(secure: &Secure, agent: &Agent, what: &str, holds: impl Fn(&str) -> bool) -> String {
     until(what, async || {
-        let (_, listed) = secure.ask(agent, &secure.root, "GET", "/v1/health/troubles", Value::Null).await;
+        let (_, listed) = secure.send_request(agent, &secure.root, "GET", "/v1/health/troubles", Value::Null).await;
         let listed: Vec<Value> = serde_json::from_str(&listed).ok()?;
         let ours = listed.iter().filter(|trouble| trouble["Service"] == "consul-snapshot");
         Some(ours.map(|trouble| trouble["Output"].to_string()).collect::<String>()).filter(|outputs| holds(outputs))
@@ -116,7 +116,7 @@ async fn a_take_over_and_a_restart_keep_the_schedule() {
     let checks = "/v1/health/checks/consul-snapshot";
     let lock = "/v1/kv/consul-snapshot/lock";
     until("the checks of both savers", async || {
-        let listed = secure.order("GET", checks, Value::Null).await;
+        let listed = secure.admin_request("GET", checks, Value::Null).await;
         ["on schedule", "heartbeat of"].iter().all(|output| listed.matches(output).count() == 2).then_some(())
     })
     .await;
@@ -126,7 +126,7 @@ async fn a_take_over_and_a_restart_keep_the_schedule() {
     troubles(&secure, &a, "no trouble", str::is_empty).await;
 
     first.stop().await;
-    let sessions = secure.order("GET", "/v1/session/list", Value::Null).await;
+    let sessions = secure.admin_request("GET", "/v1/session/list", Value::Null).await;
     assert_eq!(sessions.matches("lictor snapshot agent").count(), 1, "{sessions}");
     second.logs("acquired the lock").await;
     troubles(&secure, &a, "the stopped saver", |outputs| outputs.contains("was stopped; start it again")).await;
@@ -215,10 +215,11 @@ async fn a_restarted_survivor_saves_what_it_has() {
     let narrow = secure.service_token("web").await;
     // The last write may be missing: its commit is not synced.
     for key in ["kept/1", "last/1", "last/2"] {
-        secure.order("PUT", &format!("/v1/kv/{key}"), json!(1)).await;
+        secure.admin_request("PUT", &format!("/v1/kv/{key}"), json!(1)).await;
         until("the key on the survivor", async || {
             let path = format!("/v1/kv/{key}?stale");
-            (secure.ask(&secure.servers[0], &secure.root, "GET", &path, Value::Null).await.0 == 200).then_some(())
+            (secure.send_request(&secure.servers[0], &secure.root, "GET", &path, Value::Null).await.0 == 200)
+                .then_some(())
         })
         .await;
     }

@@ -80,7 +80,7 @@ async fn garbage_on_every_port_stops_nobody() {
         }
     }
     assert_eq!(cluster.get(&agent, "/v1/status/leader").await.unwrap().0, 200);
-    assert!(dig::ask(agent.ip, "consul.service.consul", RecordType::A).await.is_some());
+    assert!(dig::resolve(agent.ip, "consul.service.consul", RecordType::A).await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,7 +207,7 @@ async fn bodies_and_frames_are_read_up_to_their_bounds() {
     let chunked = [head("transfer-encoding: chunked"), b"100000\r\n".to_vec(), vec![0; 0x10_0000]].concat();
     let both = [head("content-length: 1\r\ncontent-length: 2"), b"xy".to_vec()].concat();
     // All at once, because each waits for its own timeout.
-    let mut asked = tokio::task::JoinSet::new();
+    let mut requests = tokio::task::JoinSet::new();
     for (port, bytes, answer) in [
         (8500, head("content-length: 99999999999"), "413"),
         (8500, head("content-length: 99999999999999999999999"), "400"),
@@ -227,13 +227,13 @@ async fn bodies_and_frames_are_read_up_to_their_bounds() {
         (8600, b"\x00\x00".to_vec(), ""),
     ] {
         let ip = agent.ip;
-        asked.spawn(async move {
+        requests.spawn(async move {
             let back = raw(ip, port, &bytes).await;
             let start = String::from_utf8_lossy(&bytes[..bytes.len().min(80)]).into_owned();
             assert!(back.contains(answer), "port {port}, {start:?}: {back:?}");
         });
     }
-    asked.join_all().await;
+    requests.join_all().await;
     assert_eq!(cluster.get(&agent, "/v1/kv/x").await.unwrap().0, 404);
     assert_eq!(cluster.get(&agent, "/v1/status/leader").await.unwrap().0, 200);
 }

@@ -19,7 +19,7 @@ const CTRL: u8 = 2;
 
 pub struct Browser {
     child: Child,
-    orders: ChildStdin,
+    commands: ChildStdin,
     answers: Receiver<Value>,
     session: String,
     next: u64,
@@ -63,7 +63,7 @@ impl Browser {
             command.arg("--no-sandbox");
         }
         let mut child = command.arg("about:blank").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let orders = child.stdin.take().unwrap();
+        let commands = child.stdin.take().unwrap();
         let mut pipe = child.stdout.take().unwrap();
         let (sender, answers) = channel();
         std::thread::spawn(move || {
@@ -79,8 +79,8 @@ impl Browser {
         });
         let session = String::new();
         let profile = profile.to_owned();
-        let mut browser = Self { child, orders, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
-        let page = browser.order("Target.createTarget", json!({"url": "about:blank"}));
+        let mut browser = Self { child, commands, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
+        let page = browser.command("Target.createTarget", json!({"url": "about:blank"}));
         browser.attach(&page["targetId"]);
         Some(browser)
     }
@@ -88,36 +88,36 @@ impl Browser {
     /// Makes this tab the visible one, and the one that is driven.
     fn attach(&mut self, target: &Value) {
         self.session.clear();
-        let attached = self.order("Target.attachToTarget", json!({"targetId": target, "flatten": true}));
+        let attached = self.command("Target.attachToTarget", json!({"targetId": target, "flatten": true}));
         attached["sessionId"].as_str().unwrap().clone_into(&mut self.session);
         for method in ["Runtime.enable", "Log.enable", "Page.enable", "Page.bringToFront"] {
-            self.order(method, json!({}));
+            self.command(method, json!({}));
         }
     }
 
-    fn order(&mut self, method: &str, params: Value) -> Value {
-        let answer = self.attempt(method, params);
+    fn command(&mut self, method: &str, params: Value) -> Value {
+        let answer = self.try_command(method, params);
         assert!(answer["error"].is_null(), "{method}: {answer}");
         answer["result"].clone()
     }
 
-    fn attempt(&mut self, method: &str, params: Value) -> Value {
+    fn try_command(&mut self, method: &str, params: Value) -> Value {
         self.next += 1;
-        let mut order = json!({"id": self.next, "method": method, "params": params});
+        let mut command = json!({"id": self.next, "method": method, "params": params});
         if !self.session.is_empty() {
-            order["sessionId"] = self.session.as_str().into();
+            command["sessionId"] = self.session.as_str().into();
         }
-        self.orders.write_all(format!("{order}\0").as_bytes()).unwrap();
+        self.commands.write_all(format!("{command}\0").as_bytes()).unwrap();
         loop {
             let answer = self.answers.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("no answer to {method}"));
             if answer["id"] == self.next {
                 return answer;
             }
-            self.listen(&answer);
+            self.record_event(&answer);
         }
     }
 
-    fn listen(&mut self, event: &Value) {
+    fn record_event(&mut self, event: &Value) {
         let params = &event["params"];
         self.messages.extend(match event["method"].as_str() {
             Some("Runtime.consoleAPICalled") => Some(params["args"].to_string()),
@@ -128,30 +128,30 @@ impl Browser {
     }
 
     /// The size of the window in pixels, and whether it is dark.
-    pub fn look(&mut self, (width, height): (u32, u32), dark: bool) {
+    pub fn set_viewport(&mut self, (width, height): (u32, u32), dark: bool) {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500});
-        self.order("Emulation.setDeviceMetricsOverride", size);
+        self.command("Emulation.setDeviceMetricsOverride", size);
         let scheme = json!({"name": "prefers-color-scheme", "value": if dark { "dark" } else { "light" }});
-        self.order("Emulation.setEmulatedMedia", json!({"features": [scheme]}));
+        self.command("Emulation.setEmulatedMedia", json!({"features": [scheme]}));
     }
 
     /// Opens an address, as if it was typed.
     pub fn open(&mut self, url: &str) {
         self.clicks = 0;
         self.value("window.left = true");
-        self.order("Page.navigate", json!({"url": url}));
+        self.command("Page.navigate", json!({"url": url}));
         self.until("!window.left && document.readyState === 'complete'");
     }
 
     /// Runs a script in every page that is opened from now on, before the page's own.
     pub fn inject(&mut self, script: &str) {
-        self.order("Page.addScriptToEvaluateOnNewDocument", json!({"source": script}));
+        self.command("Page.addScriptToEvaluateOnNewDocument", json!({"source": script}));
     }
 
     /// The value of an expression of the page.
     pub fn value(&mut self, expression: &str) -> Value {
-        let asked = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
-        let answer = self.order("Runtime.evaluate", asked);
+        let params = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
+        let answer = self.command("Runtime.evaluate", params);
         assert!(answer["exceptionDetails"].is_null(), "{expression}: {answer}");
         answer["result"]["value"].clone()
     }
@@ -160,7 +160,7 @@ impl Browser {
     pub fn until(&mut self, expression: &str) {
         let look = format!("new Promise(done => setTimeout(done, 20)).then(() => !!({expression})).catch(() => false)");
         for _ in 0..ROUNDS_MAX {
-            let answer = self.attempt("Runtime.evaluate", json!({"expression": look, "awaitPromise": true}));
+            let answer = self.try_command("Runtime.evaluate", json!({"expression": look, "awaitPromise": true}));
             if answer["result"]["result"]["value"] == true {
                 return;
             }
@@ -191,7 +191,7 @@ impl Browser {
     }
 
     fn tabs(&mut self) -> Vec<Value> {
-        let targets = self.order("Target.getTargets", json!({"filter": [{"type": "page"}]}));
+        let targets = self.command("Target.getTargets", json!({"filter": [{"type": "page"}]}));
         targets["targetInfos"].as_array().unwrap().iter().map(|target| target["targetId"].clone()).collect()
     }
 
@@ -204,7 +204,7 @@ impl Browser {
             self.until(&format!("window.aim = {found}"));
             self.value("aim.scrollIntoView({ block: 'center' })");
             let place = self.value("(b => [b.x + b.width / 2, b.y + b.height / 2])(aim.getBoundingClientRect())");
-            self.order("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": place[0], "y": place[1]}));
+            self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": place[0], "y": place[1]}));
             // What the page has heard meanwhile may have moved it.
             (self.value(&format!("{found}?.matches(':hover')")) == true).then_some(place)
         };
@@ -212,11 +212,11 @@ impl Browser {
         for kind in ["mousePressed", "mouseReleased"] {
             let mut event = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
             event["modifiers"] = modifiers.into();
-            self.order("Input.dispatchMouseEvent", event);
+            self.command("Input.dispatchMouseEvent", event);
         }
         self.clicks += 1;
         // Away again, as rows do not move under a pointer.
-        self.order("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": 1, "y": 1}));
+        self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": 1, "y": 1}));
     }
 
     /// Presses a key: a character, or `Enter`; with Ctrl if it begins with `Ctrl `.
@@ -236,8 +236,8 @@ impl Browser {
         if modifiers == 0 && !text.is_empty() {
             event["text"] = text.into();
         }
-        self.order("Input.dispatchKeyEvent", event);
-        self.order("Input.dispatchKeyEvent", json!({"type": "keyUp", "key": key, "modifiers": modifiers}));
+        self.command("Input.dispatchKeyEvent", event);
+        self.command("Input.dispatchKeyEvent", json!({"type": "keyUp", "key": key, "modifiers": modifiers}));
     }
 
     pub fn write(&mut self, text: &str) {
@@ -248,12 +248,12 @@ impl Browser {
     pub fn fill(&mut self, selector: &str, text: &str) {
         let field = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
         self.until(&format!("(field => (field.focus(), field.select(), document.activeElement === field))({field})"));
-        self.order("Input.insertText", json!({"text": text}));
+        self.command("Input.insertText", json!({"text": text}));
     }
 
     /// Keeps a picture of the page, for people to look at.
-    pub fn picture(&mut self, path: &Path) {
-        let picture = self.order("Page.captureScreenshot", json!({"format": "png"}));
+    pub fn screenshot(&mut self, path: &Path) {
+        let picture = self.command("Page.captureScreenshot", json!({"format": "png"}));
         let bytes = base64::engine::general_purpose::STANDARD.decode(picture["data"].as_str().unwrap()).unwrap();
         std::fs::write(path, bytes).unwrap();
     }

@@ -34,12 +34,12 @@ async fn a_check_is_run_on_demand_and_its_changes_are_kept() {
     assert_eq!(lictor(Some(&agent), &["check", "run", "disk"]), (2, "critical\ndisk\n\n".to_owned(), String::new()));
     write(&code, "1");
     assert_eq!(lictor(Some(&agent), &["check", "run", "disk"]).0, 2);
-    let told = |args: &[&str]| {
+    let stdout_of = |args: &[&str]| {
         let (ended, out, err) = lictor(Some(&agent), args);
         assert_eq!(ended, 0, "{err}");
         out
     };
-    let history: Vec<Value> = serde_json::from_str(&told(&["check", "history", "-format=json", "disk"])).unwrap();
+    let history: Vec<Value> = serde_json::from_str(&stdout_of(&["check", "history", "-format=json", "disk"])).unwrap();
     let seen: Vec<_> = history.iter().map(|change| (&change["Status"], &change["Output"])).collect();
     let disk = json!("disk\n");
     let none = json!("");
@@ -48,7 +48,7 @@ async fn a_check_is_run_on_demand_and_its_changes_are_kept() {
     let critical = json!("critical");
     assert_eq!(seen, [(&critical, &none), (&passing, &disk), (&critical, &disk), (&warning, &disk)]);
     assert!(history.iter().all(|change| change["Time"].as_str().is_some_and(|time| time > "2026")), "{history:?}");
-    let table = told(&["check", "history", "-node=S1", "disk"]);
+    let table = stdout_of(&["check", "history", "-node=S1", "disk"]);
     assert!(table.starts_with("Time ") && table.lines().count() == 5, "{table}");
 
     let (ended, _, err) = lictor(Some(&agent), &["check", "run", "disc"]);
@@ -104,7 +104,7 @@ async fn a_service_with_several_ports_is_found_at_the_default_one() {
     assert_eq!((&found[0]["Service"]["Port"], &found[0]["Service"]["Ports"]), (&json!(8080), &ports));
     for agent in [&server, &client] {
         let (_, answers) =
-            crate::dig::ask(agent.ip, "web.service.consul", hickory_proto::rr::RecordType::SRV).await.unwrap();
+            crate::dig::resolve(agent.ip, "web.service.consul", hickory_proto::rr::RecordType::SRV).await.unwrap();
         assert!(answers[0].contains(" 8080 "), "{answers:?}");
     }
     let bad = json!({"Name": "bad", "Ports": [{"Name": "http", "Port": 8080}]}).to_string();

@@ -113,8 +113,8 @@ async fn a_watch_can_be_ended_between_two_runs_of_its_program_and_during_one() {
             .kill_on_drop(true)
             .spawn()
             .unwrap();
-        let mut told = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
-        let run = tokio::time::timeout(Duration::from_secs(5), told.next_line()).await;
+        let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
+        let run = tokio::time::timeout(Duration::from_secs(5), lines.next_line()).await;
         assert_eq!(run.expect("soon").unwrap().as_deref(), Some("run"), "{script}");
         let pid = watch.id().unwrap();
         let children = || std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();

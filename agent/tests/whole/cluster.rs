@@ -169,17 +169,17 @@ impl Agent {
 
 /// Asks repeatedly until there is a result, and panics with a description after a timeout.
 #[track_caller]
-pub fn until<T>(what: &str, ask: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
+pub fn until<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
     let what = what.to_owned();
     let place = std::panic::Location::caller();
     async move {
-        let found = harness::poll(&what, Duration::from_millis(20), TIMEOUT, ask).await;
+        let found = harness::poll(&what, Duration::from_millis(20), TIMEOUT, probe).await;
         found.unwrap_or_else(|error| panic!("{place}: {error}"))
     }
 }
 
 /// Status and body of an answer to a client with this token.
-pub async fn ask(
+pub async fn send_request(
     cluster: &Cluster,
     agent: &Agent,
     token: &str,

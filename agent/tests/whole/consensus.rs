@@ -28,8 +28,8 @@ async fn a_server_that_is_configured_otherwise_is_refused_with_both_names() {
         assert_eq!(cluster.put(&servers[leader], "/v1/kv/key", "1").await.unwrap().0, 200);
         let both = format!("consensus = {theirs:?}, but its cluster runs {ours:?}");
         cluster.consensus = Some(theirs.to_owned());
-        let stranger = cluster.server(4);
-        logs(&stranger, &both).await;
+        let outsider = cluster.server(4);
+        logs(&outsider, &both).await;
         logs(&servers[leader], &both).await;
         let configuration = cluster.json(&servers[leader], "/v1/operator/raft/configuration").await;
         assert_eq!(configuration["Servers"].as_array().unwrap().len(), 3);

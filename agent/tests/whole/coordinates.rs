@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, lictor, until};
 use serde_json::{Value, json};
 
-fn placed(node: &str, milliseconds: f64) -> String {
+fn coordinate_body(node: &str, milliseconds: f64) -> String {
     let seconds = milliseconds / 1000.0;
     let place = json!({"Vec": [seconds, 0, 0, 0, 0, 0, 0, 0], "Error": 0.1, "Adjustment": 0, "Height": 0.00001});
     json!({"Node": node, "Coord": place}).to_string()
@@ -38,7 +38,7 @@ async fn the_nearest_come_first() {
         let node = json!({"Node": name, "Address": format!("10.0.0.{milliseconds}"),
             "Service": {"Service": "web"}, "Check": {"Name": "c", "Status": "passing", "ServiceID": "web"}});
         assert_eq!(cluster.put(&client, "/v1/catalog/register", node.to_string()).await.unwrap().0, 200);
-        let update = cluster.put(&client, "/v1/coordinate/update", placed(name, milliseconds)).await.unwrap();
+        let update = cluster.put(&client, "/v1/coordinate/update", coordinate_body(name, milliseconds)).await.unwrap();
         assert_eq!(update, (200, String::new()));
     }
     for (path, field, expected) in [

@@ -81,7 +81,7 @@ async fn the_largest_request_to_each_route_leaves_the_agent_serving() {
     let server = &secure.servers[0];
     let logged = server.log().len();
     sweep(&secure.cluster, server, |_| true).await;
-    secure.order("PUT", "/v1/kv/alive", json!(1)).await;
+    secure.admin_request("PUT", "/v1/kv/alive", json!(1)).await;
     assert!(server.log().len() - logged < 64 << 10, "the log is flooded");
 }
 
@@ -99,9 +99,9 @@ async fn permitted_requests_are_bounded_too() {
 async fn callers_without_a_token_leave_room_for_the_others() {
     let secure = Secure::new(1).await;
     let rules = json!({"Name": "public", "Rules": r#"agent_prefix "" { policy = "read" }"#});
-    secure.order("PUT", "/v1/acl/policy", rules).await;
+    secure.admin_request("PUT", "/v1/acl/policy", rules).await;
     let anonymous = "/v1/acl/token/00000000-0000-0000-0000-000000000002";
-    secure.order("PUT", anonymous, json!({"Policies": [{"Name": "public"}]})).await;
+    secure.admin_request("PUT", anonymous, json!({"Policies": [{"Name": "public"}]})).await;
     let agent = secure.client(5, "client").await;
     agent.limit_memory(MEMORY);
     secure.servers[0].limit_memory(MEMORY);
@@ -124,9 +124,9 @@ async fn callers_without_a_token_leave_room_for_the_others() {
         let mut waiting: JoinSet<_> = (0..150).map(|_| get(&path, "")).collect();
         assert_eq!(waiting.join_next().await.unwrap().unwrap().unwrap().status(), 429);
         assert_eq!(get(&format!("{path}&wait=1ms"), &secure.root).await.unwrap().status(), 200);
-        assert_eq!(secure.ask(&agent, "", "GET", "/v1/status/leader", Value::Null).await.0, 200);
+        assert_eq!(secure.send_request(&agent, "", "GET", "/v1/status/leader", Value::Null).await.0, 200);
     }
     let dense = json!({"Name": "dense", "Rules": "a b c d e f g h{}".repeat(100_000)});
-    let (_, refusal) = secure.ask(&agent, &secure.root, "PUT", "/v1/acl/policy", dense).await;
+    let (_, refusal) = secure.send_request(&agent, &secure.root, "PUT", "/v1/acl/policy", dense).await;
     assert!(refusal.contains("too many blocks"), "{refusal}");
 }

@@ -144,14 +144,14 @@ async fn the_first_server_of_a_cluster_rejoins_it_without_its_log() {
 async fn a_flipped_bit_makes_the_election_wait_for_the_server_with_the_write() {
     let mut secure = Secure::new(3).await;
     until("segments", async || {
-        secure.order("PUT", "/v1/kv/early", Value::Null).await;
+        secure.admin_request("PUT", "/v1/kv/early", Value::Null).await;
         secure.servers.iter().all(|server| server.dir.join(SEGMENT).exists()).then_some(())
     })
     .await;
     let leader = secure.cluster.leader(&secure.servers).await;
     secure.servers.rotate_left(leader);
     secure.servers[2].stop().await;
-    secure.order("PUT", KEY, json!("value")).await;
+    secure.admin_request("PUT", KEY, json!("value")).await;
     secure.servers.iter_mut().for_each(Agent::kill);
     let file = secure.servers[1].dir.join(SEGMENT);
     let mut bytes = fs::read(&file).unwrap();
@@ -167,7 +167,7 @@ async fn a_flipped_bit_makes_the_election_wait_for_the_server_with_the_write() {
     .await;
     leader.start();
     secure.healthy().await;
-    secure.order("GET", KEY, Value::Null).await;
+    secure.admin_request("GET", KEY, Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

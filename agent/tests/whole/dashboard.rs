@@ -36,7 +36,7 @@ async fn dashboard_and_alerts_show_metrics_that_there_are() {
 
 /// The gauges of an agent, each as `name{labels} value`, without the prefix, the host name and the datacenter.
 async fn gauges(secure: &Secure, agent: &Agent, token: &str) -> Vec<String> {
-    let (_, metrics) = secure.ask(agent, token, "GET", "/v1/agent/metrics", Value::Null).await;
+    let (_, metrics) = secure.send_request(agent, token, "GET", "/v1/agent/metrics", Value::Null).await;
     let metrics: Value = serde_json::from_str(&metrics).unwrap_or_default();
     let line = |gauge: &Value| {
         let name = gauge["Name"].as_str()?;

@@ -52,7 +52,7 @@ fn json(text: &str) -> serde_json::Value {
 }
 
 /// A sequence of JSON objects.
-fn figures(text: &str) -> Vec<serde_json::Value> {
+fn metrics(text: &str) -> Vec<serde_json::Value> {
     serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>().unwrap()
 }
 
@@ -73,9 +73,9 @@ async fn a_recording_has_it_all() {
     let archive = cluster.dir.join("deep/whole.tar.gz");
     let (code, out, err) = ended(debug).await;
     assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");
-    let told = format!("         Output: '{}'\n", archive.display());
+    let expected = format!("         Output: '{}'\n", archive.display());
     assert!(
-        out.starts_with("==> Starting debugger and capturing static information...\n") && out.contains(&told),
+        out.starts_with("==> Starting debugger and capturing static information...\n") && out.contains(&expected),
         "{out}"
     );
     assert_eq!(out.matches("==> Capture successful ").count(), 3, "{out}");
@@ -96,8 +96,8 @@ async fn a_recording_has_it_all() {
     assert_eq!(json(&files["whole/members.json"])[0]["Name"], "dev1");
     assert_eq!(json(&files["whole/listpeers.json"])["Servers"][0]["Leader"], true);
     assert!(json(&files["whole/host.json"])["Memory"].is_object());
-    let figures = figures(&files["whole/metrics.json"]);
-    assert!(figures.len() == 3 && figures.iter().all(|figures| figures["Gauges"].is_array()), "{figures:?}");
+    let metrics = metrics(&files["whole/metrics.json"]);
+    assert!(metrics.len() == 3 && metrics.iter().all(|metrics| metrics["Gauges"].is_array()), "{metrics:?}");
     assert!(files["whole/consul.log"].contains("path=/v1/agent/service/register"), "{}", files["whole/consul.log"]);
 }
 
@@ -121,15 +121,15 @@ async fn a_recording_that_is_interrupted_is_sound() {
         kill(Pid::from_raw(i32::try_from(debug.id().unwrap()).unwrap()), signal).unwrap();
         let (code, out, err) = ended(debug).await;
         assert!(code == Some(0) && out.contains("Capture: 'metrics, logs'\n"), "{code:?} {out}{err}");
-        let told = ["==> [WARN] Unable to capture pprof: pprof is", "==> Interrupted: what was captured"];
-        assert!(told.iter().zip(err.lines()).all(|(told, line)| line.starts_with(told)), "{err}");
+        let expected = ["==> [WARN] Unable to capture pprof: pprof is", "==> Interrupted: what was captured"];
+        assert!(expected.iter().zip(err.lines()).all(|(expected, line)| line.starts_with(expected)), "{err}");
         assert!(out.contains("    Saved debug archive: "), "{out}");
     }
     assert!(!cluster.dir.join("packed").exists());
     let files = unpacked(&packed);
-    assert_eq!(figures(&files["packed/metrics.json"]).len(), 1);
+    assert_eq!(metrics(&files["packed/metrics.json"]).len(), 1);
     assert!(files.contains_key("packed/consul.log") && !files.contains_key("packed/agent.json"), "{files:?}");
-    assert_eq!(figures(&fs::read_to_string(bare.join("metrics.json")).unwrap()).len(), 1);
+    assert_eq!(metrics(&fs::read_to_string(bare.join("metrics.json")).unwrap()).len(), 1);
 
     // Existing files are never overwritten.
     for (output, complaint) in [(&packed, "output archive already exists"), (&bare, "output directory already exists")]

@@ -33,17 +33,17 @@ async fn a_newcomer_registers_finds_and_loses_a_service() {
     let checks: Vec<&Value> = entry["Checks"].as_array().unwrap().iter().map(|check| &check["CheckID"]).collect();
     assert_eq!(checks, ["serfHealth", "service:web"]);
     for name in ["web.service.consul", "v1.web.service.consul", "_web._tcp.service.consul", "web.service.dc1.consul"] {
-        let (code, answers) = dig::ask(agent.ip, name, RecordType::SRV).await.unwrap();
+        let (code, answers) = dig::resolve(agent.ip, name, RecordType::SRV).await.unwrap();
         assert_eq!((code, answers), (ResponseCode::NoError, vec!["1 1 8080 0a010203.addr.dc1.consul.".to_owned()]));
     }
-    assert_eq!(dig::ask(agent.ip, "web.service.consul", RecordType::A).await.unwrap().1, ["10.1.2.3"]);
-    let (code, _) = dig::ask(agent.ip, "nope.service.consul", RecordType::A).await.unwrap();
+    assert_eq!(dig::resolve(agent.ip, "web.service.consul", RecordType::A).await.unwrap().1, ["10.1.2.3"]);
+    let (code, _) = dig::resolve(agent.ip, "nope.service.consul", RecordType::A).await.unwrap();
     assert_eq!(code, ResponseCode::NXDomain);
-    assert_eq!(dig::ask(agent.ip, "consul.service.consul", RecordType::A).await.unwrap().1, [agent.ip.to_string()]);
+    assert_eq!(dig::resolve(agent.ip, "consul.service.consul", RecordType::A).await.unwrap().1, [agent.ip.to_string()]);
 
     assert_eq!(cluster.put(&agent, "/v1/agent/check/fail/service:web", "").await.unwrap().0, 200);
     until("web gone from DNS", async || {
-        (dig::ask(agent.ip, "web.service.consul", RecordType::SRV).await?.0 == ResponseCode::NXDomain).then_some(())
+        (dig::resolve(agent.ip, "web.service.consul", RecordType::SRV).await?.0 == ResponseCode::NXDomain).then_some(())
     })
     .await;
     assert_eq!(cluster.put(&agent, "/v1/agent/service/deregister/web", "").await.unwrap().0, 200);

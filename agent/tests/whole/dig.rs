@@ -46,21 +46,25 @@ async fn send(server: Ipv4Addr, question: &[u8]) -> Option<Message> {
 }
 
 pub async fn tcp(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<Message> {
-    over(TcpStream::connect(SocketAddr::from((server, 8600))).await.ok()?, name, kind).await
+    query_stream(TcpStream::connect(SocketAddr::from((server, 8600))).await.ok()?, name, kind).await
 }
 
 /// Over TLS, with a certificate that this authority has signed.
-pub async fn tls(server: Ipv4Addr, authority: &[u8], name: &str, kind: RecordType) -> Option<Message> {
+pub async fn tls(server: Ipv4Addr, ca: &[u8], name: &str, kind: RecordType) -> Option<Message> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(authority).expect("PEM")).expect("an authority");
+    roots.add(CertificateDer::from_pem_slice(ca).expect("PEM")).expect("an authority");
     let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![b"dot".to_vec()];
     let stream = TcpStream::connect(SocketAddr::from((server, 8600))).await.ok()?;
     let named = ServerName::try_from("localhost").expect("a name");
-    over(TlsConnector::from(Arc::new(config)).connect(named, stream).await.ok()?, name, kind).await
+    query_stream(TlsConnector::from(Arc::new(config)).connect(named, stream).await.ok()?, name, kind).await
 }
 
-async fn over(mut stream: impl AsyncRead + AsyncWrite + Unpin, name: &str, kind: RecordType) -> Option<Message> {
+async fn query_stream(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    name: &str,
+    kind: RecordType,
+) -> Option<Message> {
     let question = question(name, kind);
     stream.write_u16(u16::try_from(question.len()).expect("short")).await.ok()?;
     stream.write_all(&question).await.ok()?;
@@ -70,7 +74,7 @@ async fn over(mut stream: impl AsyncRead + AsyncWrite + Unpin, name: &str, kind:
 }
 
 /// The response code, and the answers as sorted text.
-pub async fn ask(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<(ResponseCode, Vec<String>)> {
+pub async fn resolve(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<(ResponseCode, Vec<String>)> {
     let message = udp(server, name, kind).await?;
     let mut answers: Vec<String> = message.answers.iter().map(|record| record.data.to_string()).collect();
     answers.sort();

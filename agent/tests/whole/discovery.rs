@@ -113,19 +113,20 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
     const RULES: &str = r#"key "origin" { policy = "read" }"#;
     let mut old = Secure::new(1).await;
     let restored = old.token("reader", RULES).await;
-    old.order("PUT", "/v1/kv/origin", json!(1)).await;
+    old.admin_request("PUT", "/v1/kv/origin", json!(1)).await;
     let external =
         json!({"Node": "external", "Address": old.cluster.ip(9), "Service": {"Service": "shop", "Port": SHOP_PORT}});
-    old.order("PUT", "/v1/catalog/register", external).await;
+    old.admin_request("PUT", "/v1/catalog/register", external).await;
     let backup = old.cluster.dir.join("backup").display().to_string();
     snapshot(&old, "save", &backup);
     old.servers.clear();
 
     let new = Secure::new(3).await;
     let removed = new.token("reader", RULES).await;
-    new.order("PUT", "/v1/kv/origin", json!(2)).await;
-    let read =
-        async |server: &Agent, token: &str| new.ask(server, token, "GET", "/v1/kv/origin?raw&stale", Value::Null).await;
+    new.admin_request("PUT", "/v1/kv/origin", json!(2)).await;
+    let read = async |server: &Agent, token: &str| {
+        new.send_request(server, token, "GET", "/v1/kv/origin?raw&stale", Value::Null).await
+    };
     // Each server caches the token.
     for server in &new.servers {
         until("the new key", async || (read(server, &removed).await.1 == "2").then_some(())).await;
@@ -138,9 +139,9 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
     }
     // These queries need the configured DNS token, and the removal needs the agent token.
     expect_ports(&new.servers, "shop", &[SHOP_PORT]).await;
-    new.order("PUT", "/v1/agent/service/register", json!({"Name": "web", "Port": WEB_PORTS[0]})).await;
+    new.admin_request("PUT", "/v1/agent/service/register", json!({"Name": "web", "Port": WEB_PORTS[0]})).await;
     expect_ports(&new.servers, "web", &WEB_PORTS[..1]).await;
-    new.order("PUT", "/v1/agent/service/deregister/web", Value::Null).await;
+    new.admin_request("PUT", "/v1/agent/service/deregister/web", Value::Null).await;
     expect_ports(&new.servers, "web", &[]).await;
 }
 
@@ -156,7 +157,7 @@ async fn a_client_agent_undoes_what_a_restore_did_to_its_services_and_drops_cach
     snapshot(&secure, "save", &backup);
     secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[1]})).await;
     let removed = secure.service_token("shop").await;
-    let status = async || secure.ask(&client, &removed, "GET", "/v1/agent/services", Value::Null).await.0;
+    let status = async || secure.send_request(&client, &removed, "GET", "/v1/agent/services", Value::Null).await.0;
     assert_eq!(status().await, 200);
 
     snapshot(&secure, "restore", &backup);
@@ -171,7 +172,7 @@ async fn an_address_that_is_another_service_follows_that_service_on_every_agent(
     let register = async |name: &str, address: &str| {
         let body =
             json!({"Node": name, "Address": secure.cluster.ip(9), "Service": {"Service": name, "Address": address}});
-        secure.order("PUT", "/v1/catalog/register", body).await;
+        secure.admin_request("PUT", "/v1/catalog/register", body).await;
     };
     register("db", "postgres.service.consul").await;
     for address in ["192.0.2.1", "192.0.2.2"] {
@@ -191,7 +192,7 @@ async fn a_blocking_query_without_permission_is_refused_through_a_client_agent()
     let secure = Secure::new(1).await;
     let client = secure.client(4, "app1").await;
     let token = secure.service_token("web").await;
-    assert_eq!(secure.ask(&client, &token, "GET", "/v1/kv/secret?index=1000000", Value::Null).await.0, 403);
+    assert_eq!(secure.send_request(&client, &token, "GET", "/v1/kv/secret?index=1000000", Value::Null).await.0, 403);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -235,7 +236,7 @@ async fn watchers_of_the_list_of_services_hear_that_an_instance_has_moved() {
                     .put(&client, &secure.root, "/v1/agent/service/register", json!({"Name": "web", "Port": port}))
                     .await;
                 until("the new port", async || {
-                    let instances = secure.order("GET", "/v1/catalog/service/web", Value::Null).await;
+                    let instances = secure.admin_request("GET", "/v1/catalog/service/web", Value::Null).await;
                     instances.contains(&format!(":{port}")).then_some(())
                 })
                 .await;

@@ -188,7 +188,8 @@ async fn ten_everyday_mistakes_are_named() {
     // Any other agent lists those of agents that reach the cluster.
     let other = &site.secure.servers[2];
     let listed = async |node: &str, condition: &str| {
-        let (_, body) = site.secure.ask(other, &site.secure.root, "GET", "/v1/health/troubles", Value::Null).await;
+        let (_, body) =
+            site.secure.send_request(other, &site.secure.root, "GET", "/v1/health/troubles", Value::Null).await;
         let troubles: Vec<Value> = serde_json::from_str(&body).unwrap();
         troubles.iter().any(|trouble| trouble["Node"] == node && trouble["Condition"] == condition)
     };
@@ -197,7 +198,7 @@ async fn ten_everyday_mistakes_are_named() {
     }
     let narrow = format!("-token={}", site.secure.token("one", r#"node "server3" { policy = "read" }"#).await);
     assert_eq!(doctor(Some(&no_agent), &[&narrow]).0, 3, "its own condition is hidden");
-    let metrics = site.secure.ask(&no_dns, &site.secure.root, "GET", "/v1/agent/metrics", Value::Null).await.1;
+    let metrics = site.secure.send_request(&no_dns, &site.secure.root, "GET", "/v1/agent/metrics", Value::Null).await.1;
     assert!(metrics.contains("\"dns-token\""), "{metrics}");
 
     let dns = site.client["acl"]["tokens"]["dns"].clone();
@@ -284,7 +285,7 @@ async fn files_ports_and_members_are_examined_without_an_agent() {
     let _taken = std::net::UdpSocket::bind((cluster.ip(9), 8301)).unwrap();
     assert_eq!(names(&|_| {}), "port");
     assert!(!data.exists(), "nothing is created");
-    let members = site.secure.order("GET", "/v1/agent/members", Value::Null).await;
+    let members = site.secure.admin_request("GET", "/v1/agent/members", Value::Null).await;
     assert_eq!(serde_json::from_str::<Vec<Value>>(&members).unwrap().len(), 1, "nothing has joined");
 }
 

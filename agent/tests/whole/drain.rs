@@ -19,7 +19,8 @@ fn check(agent: &Agent, token: &str, command: &str, code: i32, part: &str) -> St
 /// Waits until `?passing` and DNS have the instances with these ports.
 async fn serving(secure: &Secure, agent: &Agent, expected: &[u16]) {
     until(&format!("the instances {expected:?}"), async || {
-        let (_, body) = secure.ask(agent, &secure.root, "GET", "/v1/health/service/web?passing", Value::Null).await;
+        let (_, body) =
+            secure.send_request(agent, &secure.root, "GET", "/v1/health/service/web?passing", Value::Null).await;
         let entries: Vec<Value> = serde_json::from_str(&body).ok()?;
         let passing: Vec<_> = entries.iter().map(|entry| &entry["Service"]["Port"]).collect();
         let mut resolved = dig::ports(agent.ip, "web").await?;
@@ -74,7 +75,7 @@ async fn a_drain_is_maintenance_that_keeps_a_minimum_and_ends_by_itself() {
     one.start();
     secure.cluster.up(&one).await;
     until("the restored drain", async || {
-        let (_, checks) = secure.ask(&one, &root, "GET", "/v1/agent/checks", Value::Null).await;
+        let (_, checks) = secure.send_request(&one, &root, "GET", "/v1/agent/checks", Value::Null).await;
         checks.contains("kept").then_some(())
     })
     .await;

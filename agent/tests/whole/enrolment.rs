@@ -15,7 +15,8 @@ async fn logged(agent: &Agent, text: &str) {
 }
 
 async fn tokens_of(secure: &Secure, node: &str) -> Vec<Value> {
-    let tokens: Vec<Value> = serde_json::from_str(&secure.order("GET", "/v1/acl/tokens", Value::Null).await).unwrap();
+    let tokens: Vec<Value> =
+        serde_json::from_str(&secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await).unwrap();
     tokens.into_iter().filter(|token| token["Description"].as_str().unwrap().contains(node)).collect()
 }
 
@@ -40,7 +41,9 @@ async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
     let certificate = certificate_of(&first);
     let stream = Port::open(&secure, Some(&certificate), "web1").await.stream("/follow", frame(&encode(&""))).await;
     let token = tokens.iter().find(|token| token["NodeIdentities"].is_array()).unwrap();
-    secure.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+    secure
+        .admin_request("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null)
+        .await;
     closed(stream).await;
     assert_eq!(Port::open(&secure, Some(&certificate), "web1").await.hello, 403);
     enrol_again(&mut first);
@@ -68,15 +71,15 @@ async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
     let acl = json!({"default_policy": "allow", "down_policy": "deny", "token_ttl": "7s"});
     reconfigure(&mut secure, &json!({"acl": acl})).await;
     let client = secure.client(2, "web1").await;
-    let (_, own) = secure.ask(&client, &secure.root, "GET", "/v1/agent/self", Value::Null).await;
+    let (_, own) = secure.send_request(&client, &secure.root, "GET", "/v1/agent/self", Value::Null).await;
     assert!(own.contains(r#""ACLDownPolicy":"deny""#) && own.contains(r#""ACLTokenTTL":"7s""#), "{own}");
     for token in ["", "anonymous", &secure.service_token("web").await] {
-        let (status, text) = secure.told(None, "/certificate", request(token)).await;
+        let (status, text) = secure.post_to_server_port(None, "/certificate", request(token)).await;
         assert!(status == 403 && text.contains("needs a token"), "{status} {text}");
     }
 
     reconfigure(&mut secure, &json!({"acl": acl, "auto_encrypt": {"allow_tls": true}})).await;
-    assert_eq!(secure.told(None, "/certificate", request("")).await.0, 200);
+    assert_eq!(secure.post_to_server_port(None, "/certificate", request("")).await.0, 200);
     let plain = reqwest::Client::builder().no_proxy().http2_prior_knowledge().build().unwrap();
     let plain = plain.post(format!("http://{}:8300/certificate", secure.servers[0].ip)).body(request(""));
     assert_eq!(plain.send().await.unwrap().status(), 403);
@@ -125,12 +128,13 @@ async fn a_revocation_outlasts_a_restore_into_a_new_cluster() {
     let new = Secure::new(1).await;
     // The new cluster's log stays shorter than the old one's.
     for number in 0..100 {
-        old.order("PUT", "/v1/kv/a", json!(number)).await;
+        old.admin_request("PUT", "/v1/kv/a", json!(number)).await;
     }
     let kept = certificate_of(&old.client(8, "kept").await);
     let lost = certificate_of(&old.client(9, "lost").await);
     for token in tokens_of(&old, "lost").await {
-        old.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+        old.admin_request("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null)
+            .await;
     }
     let backup = old.cluster.dir.join("backup").display().to_string();
     for (secure, command) in [(&old, "save"), (&new, "restore")] {

@@ -120,7 +120,7 @@ async fn intention_checks_need_permission_and_follow_the_default_policy() {
         [("check?source=web&destination=db", r#"{"Allowed":false}"#), ("match?by=destination&name=db", r#"{"db":[]}"#)]
     {
         let path = format!("/v1/connect/intentions/{path}");
-        assert_eq!(secure.ask(&agent, "", "GET", &path, Value::Null).await.0, 403);
-        assert_eq!(secure.ask(&agent, &token, "GET", &path, Value::Null).await, (200, body.to_owned()));
+        assert_eq!(secure.send_request(&agent, "", "GET", &path, Value::Null).await.0, 403);
+        assert_eq!(secure.send_request(&agent, &token, "GET", &path, Value::Null).await, (200, body.to_owned()));
     }
 }

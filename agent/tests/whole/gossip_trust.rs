@@ -5,7 +5,7 @@ use crate::production::Secure;
 use serde_json::{Value, json};
 
 async fn get(secure: &Secure, path: &str) -> Value {
-    serde_json::from_str(&secure.order("GET", path, Value::Null).await).unwrap()
+    serde_json::from_str(&secure.admin_request("GET", path, Value::Null).await).unwrap()
 }
 
 async fn logs(agent: &Agent, text: &str) {
@@ -42,7 +42,7 @@ async fn the_gossip_key_takes_over_no_node() {
     const ID: &str = "11111111-2222-3333-4444-555555555555";
     let secure = Secure::new(1).await;
     let node = json!({"Node": "db1", "ID": ID, "Address": secure.cluster.ip(99), "Service": {"Service": "db"}});
-    secure.order("PUT", "/v1/catalog/register", node).await;
+    secure.admin_request("PUT", "/v1/catalog/register", node).await;
     let mut failed = secure.client(4, "web1").await;
     is_listed(&secure, &failed, "passing").await;
     failed.kill();
@@ -51,7 +51,7 @@ async fn the_gossip_key_takes_over_no_node() {
     let id = web1["Node"]["ID"].as_str().unwrap();
     let state = async || {
         // This write follows whatever the leader has proposed.
-        secure.order("PUT", "/v1/kv/barrier", json!(1)).await;
+        secure.admin_request("PUT", "/v1/kv/barrier", json!(1)).await;
         (get(&secure, "/v1/catalog/nodes").await, get(&secure, "/v1/health/state/any").await)
     };
     let before = state().await;
@@ -71,21 +71,22 @@ async fn the_gossip_key_lists_no_server_and_stops_none() {
     let server = &secure.servers[0];
     // Without verify_outgoing, a server would otherwise fall back to plain text.
     write(&secure.folder.join("server1/more.hcl"), "tls { internal_rpc { verify_server_hostname = false } }");
-    secure.order("PUT", "/v1/agent/reload", Value::Null).await;
+    secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
     let impostor = outsider(&secure, 10, "impostor", &["-server"]).await;
     join(&secure, &impostor);
     logs(server, "claims to be a server").await;
     let client = secure.client(4, "web1").await;
     for path in ["catalog/service/consul", "status/peers", "operator/raft/configuration", "operator/autopilot/state"] {
-        let (status, list) = secure.ask(&client, &secure.root, "GET", &format!("/v1/{path}"), Value::Null).await;
+        let (status, list) =
+            secure.send_request(&client, &secure.root, "GET", &format!("/v1/{path}"), Value::Null).await;
         assert!(status == 200 && !list.contains(&impostor.ip.to_string()), "{path}: {list}");
     }
 
     let node = get(&secure, "/v1/catalog/node/server1").await;
     let copy = outsider(&secure, 11, "copy", &["-node-id", node["Node"]["ID"].as_str().unwrap()]).await;
-    secure.ask(server, &secure.root, "PUT", &format!("/v1/agent/join/{}", copy.ip), Value::Null).await;
+    secure.send_request(server, &secure.root, "PUT", &format!("/v1/agent/join/{}", copy.ip), Value::Null).await;
     logs(server, "if you do not know that agent").await;
-    secure.order("PUT", "/v1/kv/alive", json!(1)).await;
+    secure.admin_request("PUT", "/v1/kv/alive", json!(1)).await;
 }
 
 #[tokio::test]

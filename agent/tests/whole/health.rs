@@ -50,7 +50,7 @@ impl Site {
 
     async fn add_hidden_instance(&self) {
         let instance = json!({"Node": "other", "Address": "10.0.0.9", "Service": {"Service": "web"}});
-        self.secure.order("PUT", "/v1/catalog/register", instance).await;
+        self.secure.admin_request("PUT", "/v1/catalog/register", instance).await;
     }
 }
 
@@ -58,7 +58,7 @@ impl Site {
 async fn instances_are_listed_with_their_failing_checks_as_text() {
     let site = Site::new().await;
     let Site { client, secure, token } = &site;
-    let checks = secure.ask(client, token, "GET", "/v1/health/checks/web", Value::Null).await.1;
+    let checks = secure.send_request(client, token, "GET", "/v1/health/checks/web", Value::Null).await.1;
     assert_eq!(serde_json::from_str::<Value>(&checks).unwrap()[0]["Type"], "tcp");
     site.check(token, "WEB", 0, BLUE, "");
 

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use tokio::net::UnixDatagram;
 use tokio::task::{JoinSet, LocalSet};
 
-const FROM_THE_FIRST: [&str; 8] = [
+const SERVED_AT_STARTUP: [&str; 8] = [
     "/v1/agent/services",
     "/v1/agent/checks",
     "/v1/agent/service/web-1",
@@ -25,19 +25,19 @@ const FROM_THE_FIRST: [&str; 8] = [
 
 /// Sends all requests at once, and repeats each until it is answered.
 async fn first_answers(cluster: &Cluster, agent: &Agent) {
-    let mut asked = JoinSet::new();
-    for path in FROM_THE_FIRST {
+    let mut requests = JoinSet::new();
+    for path in SERVED_AT_STARTUP {
         let http = cluster.http.clone();
         let url = agent.url(path);
-        asked.spawn_local(async move {
+        requests.spawn_local(async move {
             let response = until(path, async || http.get(&url).send().await.ok()).await;
             (path, response.status(), response.text().await.unwrap())
         });
     }
-    let name = async || dig::ask(agent.ip, "web.service.consul", RecordType::SRV).await;
+    let name = async || dig::resolve(agent.ip, "web.service.consul", RecordType::SRV).await;
     let (code, found) = until("an answer by DNS", name).await;
     assert_eq!((code, found.len()), (ResponseCode::NoError, 1));
-    while let Some(answer) = asked.join_next().await {
+    while let Some(answer) = requests.join_next().await {
         let (path, status, body) = answer.unwrap();
         assert!(status == 200 && body.contains("web"), "the first answer of {path}: {status} {body}");
     }

@@ -70,7 +70,7 @@ async fn a_sync_follows_its_cluster_and_deletes_nothing_that_it_cannot_read() {
     let token = secure.token("sync", RULES).await;
     let resolves =
         async |port| until("DNS", async || (dig::ports(agent.ip, "web-shop").await? == [port]).then_some(())).await;
-    let get = async |path| secure.order("GET", path, Value::Null).await;
+    let get = async |path| secure.admin_request("GET", path, Value::Null).await;
     let api = StandIn::start(agent.ip, None).await;
     serve(&api, "one", 1, None);
     let first = Syncer::start("first", &agent, &token, &api);

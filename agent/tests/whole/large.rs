@@ -71,7 +71,7 @@ async fn watchers_and_dns_follow_a_large_service_through_restarts_and_a_restore(
     let mut secure = Secure::new(3).await;
     let client = secure.client(4, "app").await;
     for numbers in Vec::from_iter(0..NODES).chunks(40) {
-        secure.order("PUT", "/v1/txn", numbers.iter().copied().flat_map(instance).collect()).await;
+        secure.admin_request("PUT", "/v1/txn", numbers.iter().copied().flat_map(instance).collect()).await;
     }
     let rules =
         r#"service "web" { policy = "read" } node_prefix "" { policy = "read" } node_prefix "m3" { policy = "deny" }"#;
@@ -81,9 +81,9 @@ async fn watchers_and_dns_follow_a_large_service_through_restarts_and_a_restore(
 
     let mut watcher = Watcher { secure: &secure, client: &client, token: &token, index: 0 };
     watcher.expect_without(&[]).await;
-    secure.order("PUT", "/v1/txn", json!([check(100, "critical")])).await;
+    secure.admin_request("PUT", "/v1/txn", json!([check(100, "critical")])).await;
     watcher.expect_without(&[100]).await;
-    secure.order("PUT", "/v1/catalog/deregister", json!({"Node": node(200)})).await;
+    secure.admin_request("PUT", "/v1/catalog/deregister", json!({"Node": node(200)})).await;
     watcher.expect_without(&[100, 200]).await;
 
     let mut index = watcher.index;
@@ -92,7 +92,7 @@ async fn watchers_and_dns_follow_a_large_service_through_restarts_and_a_restore(
         secure.servers[server].stop().await;
         secure.servers[server].start();
         secure.healthy().await;
-        secure.order("PUT", "/v1/txn", json!([check(100, status)])).await;
+        secure.admin_request("PUT", "/v1/txn", json!([check(100, status)])).await;
         let mut watcher = Watcher { secure: &secure, client: &client, token: &token, index };
         watcher.expect_without(missing).await;
         index = watcher.index;
@@ -102,7 +102,7 @@ async fn watchers_and_dns_follow_a_large_service_through_restarts_and_a_restore(
     assert_eq!(restore.body(snapshot).send().await.unwrap().status(), 200);
     let mut watcher = Watcher { secure: &secure, client: &client, token: &token, index };
     watcher.expect_without(&[]).await;
-    secure.order("PUT", "/v1/catalog/deregister", json!({"Node": node(300)})).await;
+    secure.admin_request("PUT", "/v1/catalog/deregister", json!({"Node": node(300)})).await;
     watcher.expect_without(&[300]).await;
 }
 
@@ -150,12 +150,14 @@ async fn concurrent_calls_keep_their_own_tokens_and_responses() {
         for round in 0..10 {
             let value = json!(format!("{number} {round}"));
             secure.put(&client, &token, &path, value.clone()).await;
-            let read = async |token, path| secure.ask(&client, token, "GET", &format!("{path}?raw"), Value::Null).await;
+            let read = async |token, path| {
+                secure.send_request(&client, token, "GET", &format!("{path}?raw"), Value::Null).await
+            };
             assert_eq!(read(&token, &path[..]).await, (200, value.to_string()));
             match (number + round) % 8 {
                 0 => assert!(read(&token, "/v1/kv/mine/large").await == (200, large.to_string())),
                 1 => assert_eq!(read("", &path).await.0, 403),
-                2 => assert_eq!(secure.ask(&client, &token, "PUT", "/v1/kv/other", value).await.0, 403),
+                2 => assert_eq!(secure.send_request(&client, &token, "PUT", "/v1/kv/other", value).await.0, 403),
                 _ => {}
             }
         }

@@ -45,14 +45,14 @@ async fn members_come_from_allowed_networks_and_are_named_by_a_program() {
         (members.as_array().unwrap().len() == 2).then_some(())
     })
     .await;
-    let stranger = cluster.agent(4, "c4", &[]);
-    cluster.up(&stranger).await;
-    let (code, text) = cluster.put(&stranger, &format!("/v1/agent/join/{}", client.ip), "").await.unwrap();
+    let outsider = cluster.agent(4, "c4", &[]);
+    cluster.up(&outsider).await;
+    let (code, text) = cluster.put(&outsider, &format!("/v1/agent/join/{}", client.ip), "").await.unwrap();
     assert_eq!(code, 200, "the client lets everyone in: {text}");
-    let (code, text) = cluster.put(&stranger, &format!("/v1/agent/join/{}", server.ip), "").await.unwrap();
-    assert!(code == 500 && text.contains(&format!("admits no agent from {}", stranger.ip)), "{code} {text}");
+    let (code, text) = cluster.put(&outsider, &format!("/v1/agent/join/{}", server.ip), "").await.unwrap();
+    assert!(code == 500 && text.contains(&format!("admits no agent from {}", outsider.ip)), "{code} {text}");
     let program = "/v1/agent/join/exec=cat%20%2Fetc%2Fpasswd";
-    let (code, text) = cluster.put(&stranger, program, "").await.unwrap();
+    let (code, text) = cluster.put(&outsider, program, "").await.unwrap();
     assert!(code == 500 && text.contains("does not resolve"), "only the configuration names programs: {text}");
     let members = cluster.json(&server, "/v1/agent/members").await;
     assert_eq!(members.as_array().unwrap().len(), 2, "it does not hear of strangers either");

@@ -37,7 +37,7 @@ impl Lock {
     }
 
     /// Starts a program that prints its sequencer once it has the lock, and runs until [`Lock::done`].
-    fn staying(agent: &Agent, args: &[&str]) -> Self {
+    fn start_holding(agent: &Agent, args: &[&str]) -> Self {
         let program = "echo \"$LICTOR_LOCK_SEQUENCER\"; exec cat";
         Self::start(agent, &[&["-pass-stdin"], args, &[program]].concat())
     }
@@ -91,7 +91,7 @@ const TOO_LATE: &str = "Shutdown triggered or timeout during lock acquisition\n"
 async fn two_holders_exclude_each_other() {
     let cluster = Cluster::new();
     let agent = dev(&cluster).await;
-    let mut first = Lock::staying(&agent, &["-name=first", "/jobs/"]);
+    let mut first = Lock::start_holding(&agent, &["-name=first", "/jobs/"]);
     let old = first.line().await.unwrap();
     let row = cluster.json(&agent, "/v1/kv/jobs/.lock").await[0].clone();
     let session = sessions(&cluster, &agent).await[0].clone();
@@ -101,7 +101,7 @@ async fn two_holders_exclude_each_other() {
 
     let (code, out, err) = lictor(Some(&agent), &["lock", "-try=300ms", "jobs", "echo never"]);
     assert_eq!((code, out.as_str(), err.as_str()), (1, "", TOO_LATE));
-    let mut second = Lock::staying(&agent, &["jobs"]);
+    let mut second = Lock::start_holding(&agent, &["jobs"]);
     contenders(&cluster, &agent, 2).await;
     first.done();
     assert_eq!(first.ended().await, (0, String::new()));
@@ -128,8 +128,8 @@ async fn two_holders_exclude_each_other() {
 async fn a_semaphore_lets_as_many_in_as_it_says() {
     let cluster = Cluster::new();
     let agent = dev(&cluster).await;
-    let mut first = Lock::staying(&agent, &["-n", "2", "pool"]);
-    let mut second = Lock::staying(&agent, &["-n", "2", "pool"]);
+    let mut first = Lock::start_holding(&agent, &["-n", "2", "pool"]);
+    let mut second = Lock::start_holding(&agent, &["-n", "2", "pool"]);
     let sequencers = [first.line().await.unwrap(), second.line().await.unwrap()];
     let rows = cluster.json(&agent, "/v1/kv/pool/?recurse").await;
     let flags: Vec<_> = rows.as_array().unwrap().iter().map(|row| row["Flags"].as_u64().unwrap()).collect();
@@ -149,7 +149,7 @@ async fn a_semaphore_lets_as_many_in_as_it_says() {
         let (code, out, err) = lictor(Some(&agent), &[&["lock"], &args[..], &["pool", "echo never"]].concat());
         assert!(code == 1 && out.is_empty() && err.starts_with(complaint), "{args:?}: {out}{err}");
     }
-    let mut third = Lock::staying(&agent, &["-n", "2", "pool"]);
+    let mut third = Lock::start_holding(&agent, &["-n", "2", "pool"]);
     contenders(&cluster, &agent, 3).await;
     // A killed holder releases nothing; its slot becomes free when its session ends.
     let holder = sequencers[0].split('.').nth(1).unwrap();
@@ -220,8 +220,8 @@ async fn a_server_that_comes_back_takes_no_lock_away() {
         body.contains("serfHealth").then_some(())
     })
     .await;
-    let mut patient = Lock::staying(&server, &["-monitor-retry=20", "patient"]);
-    let mut hasty = Lock::staying(&server, &["-monitor-retry=0", "hasty"]);
+    let mut patient = Lock::start_holding(&server, &["-monitor-retry=20", "patient"]);
+    let mut hasty = Lock::start_holding(&server, &["-monitor-retry=0", "hasty"]);
     let sequencer = patient.line().await.unwrap();
     hasty.line().await.unwrap();
     server.kill();

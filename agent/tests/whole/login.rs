@@ -30,7 +30,7 @@ impl Setup {
 
     async fn put_method(&self, config: Value) -> (u16, String) {
         let method = json!({"Name": "m", "Type": "jwt", "Config": config});
-        self.secure.ask(&self.client, &self.secure.root, "PUT", "/v1/acl/auth-method", method).await
+        self.secure.send_request(&self.client, &self.secure.root, "PUT", "/v1/acl/auth-method", method).await
     }
 
     /// A method whose logins get the identity of the service in `sub`.
@@ -43,13 +43,13 @@ impl Setup {
 
     async fn bind(&self, selector: &str, service: &str) {
         let rule = json!({"AuthMethod": "m", "Selector": selector, "BindType": "service", "BindName": service});
-        self.secure.order("PUT", "/v1/acl/binding-rule", rule).await;
+        self.secure.admin_request("PUT", "/v1/acl/binding-rule", rule).await;
     }
 
     /// The service of the new token, or the refusal.
     async fn login(&self, bearer: &str) -> Result<String, String> {
         let request = json!({"AuthMethod": "m", "BearerToken": bearer});
-        match self.secure.ask(&self.client, "", "POST", "/v1/acl/login", request).await {
+        match self.secure.send_request(&self.client, "", "POST", "/v1/acl/login", request).await {
             (200, token) => {
                 let token: Value = serde_json::from_str(&token).unwrap();
                 Ok(token["ServiceIdentities"][0]["ServiceName"].as_str().unwrap().to_owned())
@@ -135,7 +135,7 @@ async fn a_method_is_stored_only_with_a_usable_url_and_takes_every_kind_of_key()
     }
     let requests = setup.issuer.requests().len();
     let method = json!({"Name": "m", "Type": "jwt", "Config": config("/keys", &setup.ca)});
-    assert_eq!(setup.secure.ask(&setup.client, "", "PUT", "/v1/acl/auth-method", method).await.0, 403);
+    assert_eq!(setup.secure.send_request(&setup.client, "", "PUT", "/v1/acl/auth-method", method).await.0, 403);
     assert_eq!(setup.issuer.requests().len(), requests, "an anonymous caller chooses no URL");
 
     setup.create_method(config("/moved", &setup.ca)).await;

@@ -7,12 +7,13 @@ use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 
 async fn read(secure: &Secure, agent: &Agent, token: &str, path: &str) -> Option<Value> {
-    let (status, body) = secure.ask(agent, token, "GET", path, Value::Null).await;
+    let (status, body) = secure.send_request(agent, token, "GET", path, Value::Null).await;
     (status == 200).then(|| serde_json::from_str(&body).unwrap())
 }
 
 async fn identity(secure: &Secure, service: &str) -> String {
-    let token = secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]})).await;
+    let token =
+        secure.admin_request("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]})).await;
     serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned()
 }
 
@@ -37,7 +38,7 @@ async fn a_sidecar_keeps_its_port_follows_the_defaults_and_goes_with_its_service
     let mut agent = secure.client(4, "app").await;
     let register = "/v1/agent/service/register";
     let narrow = secure.service_token("web").await;
-    let (status, denial) = secure.ask(&agent, &narrow, "PUT", register, with_sidecar("web", "")).await;
+    let (status, denial) = secure.send_request(&agent, &narrow, "PUT", register, with_sidecar("web", "")).await;
     assert!(status == 403 && denial.contains("web-sidecar-proxy"), "{denial}");
     assert_eq!(read(&secure, &agent, &secure.root, "/v1/agent/services").await.unwrap(), json!({}));
 
@@ -65,8 +66,8 @@ async fn a_sidecar_keeps_its_port_follows_the_defaults_and_goes_with_its_service
     assert_eq!(changed.unwrap()["Proxy"]["Config"]["protocol"], "grpc");
 
     let names = async || {
-        let (_, proxies) = dig::ask(agent.ip, "db.connect.consul", RecordType::A).await?;
-        let (_, address) = dig::ask(agent.ip, "db.virtual.consul", RecordType::A).await?;
+        let (_, proxies) = dig::resolve(agent.ip, "db.connect.consul", RecordType::A).await?;
+        let (_, address) = dig::resolve(agent.ip, "db.virtual.consul", RecordType::A).await?;
         (proxies.len() == 1 && address.concat().contains("240.0.0.2")).then_some(())
     };
     until("the names of db", names).await;
@@ -86,7 +87,7 @@ async fn a_restore_brings_back_entries_and_both_roots() {
     }
     let rotate = async |secure: &Secure, bits: u32| {
         let settings = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": bits}});
-        secure.order("PUT", "/v1/connect/ca/configuration", settings).await;
+        secure.admin_request("PUT", "/v1/connect/ca/configuration", settings).await;
     };
     rotate(&secure, 384).await;
     let state = async |secure: &Secure, agent: &Agent| {
@@ -99,7 +100,7 @@ async fn a_restore_brings_back_entries_and_both_roots() {
     let file = secure.cluster.dir.join("backup").display().to_string();
     let token = format!("-token={}", secure.root);
     assert_eq!(lictor(Some(&before), &["snapshot", "save", &token, &file]).0, 0);
-    secure.order("DELETE", "/v1/config/service-intentions/service-7", Value::Null).await;
+    secure.admin_request("DELETE", "/v1/config/service-intentions/service-7", Value::Null).await;
     rotate(&secure, 521).await;
     assert_eq!(lictor(Some(&before), &["snapshot", "restore", &token, &file]).0, 0);
 

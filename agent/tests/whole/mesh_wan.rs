@@ -1,7 +1,7 @@
 //! Traffic between two datacenters that deny by default. Every proxy has only its service's identity, and uses a client
 //! agent.
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, until};
+use crate::cluster::{Agent, Cluster, LICTOR, send_request, until};
 use crate::envoy;
 use bytes::Bytes;
 use http_body_util::Full;
@@ -98,14 +98,14 @@ impl Federation {
     /// The first response that contains this text.
     async fn read(&self, agent: &Agent, token: &str, path: &str, text: &str) -> String {
         until(&format!("{text:?} in {path} at {}", agent.name), async || {
-            let (status, body) = ask(&self.cluster, agent, token, "GET", path, &Value::Null).await;
+            let (status, body) = send_request(&self.cluster, agent, token, "GET", path, &Value::Null).await;
             (status == 200 && body.contains(text)).then_some(body)
         })
         .await
     }
 
     async fn put(&self, agent: &Agent, path: &str, body: Value) -> String {
-        let (status, response) = ask(&self.cluster, agent, ROOT, "PUT", path, &body).await;
+        let (status, response) = send_request(&self.cluster, agent, ROOT, "PUT", path, &body).await;
         assert_eq!(status, 200, "{path}: {response}");
         response
     }
@@ -294,7 +294,7 @@ async fn fails_over_in_the_mesh(program: Option<&str>) {
     wan.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": failover})).await;
     wan.allow("web", "api").await;
     let query = json!({"Name": "nearest", "Service": {"Service": "db", "Failover": {"Datacenters": ["dc2"]}}});
-    assert_eq!(ask(&wan.cluster, &dc1.server, ROOT, "POST", "/v1/query", &query).await.0, 200);
+    assert_eq!(send_request(&wan.cluster, &dc1.server, ROOT, "POST", "/v1/query", &query).await.0, 200);
     let local = wan.service(dc1, 20, "api", None, json!({})).await;
     let _remote = wan.service(dc2, 21, "api", None, json!({})).await;
     let _db = wan.service(dc2, 24, "db", None, json!({})).await;

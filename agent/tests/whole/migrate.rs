@@ -37,7 +37,7 @@ async fn a_production_cluster_takes_a_snapshot_of_consul() {
     let leaf = read(&secure, &client, OLD_SHOP, "/v1/agent/connect/ca/leaf/shop").await;
     assert!(leaf["ServiceURI"].as_str().unwrap().contains(TRUST_DOMAIN), "{leaf}");
     let identity = format!("{}{}", leaf["CertPEM"].as_str().unwrap(), leaf["PrivateKeyPEM"].as_str().unwrap());
-    let (status, response) = secure.told(Some(identity.as_bytes()), "/hello", Vec::new()).await;
+    let (status, response) = secure.post_to_server_port(Some(identity.as_bytes()), "/hello", Vec::new()).await;
     assert_eq!(status, 403, "a service is no agent: {response}");
 
     secure.servers.iter_mut().for_each(Agent::kill);
@@ -45,10 +45,10 @@ async fn a_production_cluster_takes_a_snapshot_of_consul() {
     secure.healthy().await;
     let counter = read(&secure, &client, OLD_ROOT, "/v1/kv/counter").await;
     assert_eq!(counter[0]["ModifyIndex"], 48_000_026);
-    let swapped = secure.ask(&client, OLD_ROOT, "PUT", "/v1/kv/counter?cas=48000026", json!(1)).await;
+    let swapped = secure.send_request(&client, OLD_ROOT, "PUT", "/v1/kv/counter?cas=48000026", json!(1)).await;
     assert_eq!((swapped.0, swapped.1.trim()), (200, "true"));
-    assert_eq!(secure.ask(&client, OLD_SHOP, "GET", "/v1/kv/shop/name", Value::Null).await.0, 403);
-    assert_eq!(secure.ask(&client, "", "PUT", "/v1/acl/bootstrap", Value::Null).await.0, 403);
+    assert_eq!(secure.send_request(&client, OLD_SHOP, "GET", "/v1/kv/shop/name", Value::Null).await.0, 403);
+    assert_eq!(secure.send_request(&client, "", "PUT", "/v1/acl/bootstrap", Value::Null).await.0, 403);
     let servers = read(&secure, &client, OLD_ROOT, "/v1/catalog/service/consul").await;
     assert!(!servers.to_string().contains("old-server"), "{servers}");
 }

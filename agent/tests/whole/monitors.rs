@@ -26,12 +26,13 @@ async fn an_external_instance_is_checked_retained_and_explained() {
     let definition = json!({"HTTP": format!("http://{}", endpoint.address), "Interval": "1s", "DisableRedirects": true, "Expect": "^", "ScriptArgs": ["false"]});
     let register = async |check: Value| {
         let node = json!({"Node": "ext", "Address": ip, "NodeMeta": {"external-node": "true"}, "Service": {"Service": "db", "Port": 1}, "Check": check});
-        secure.ask(&client, &secure.root, "PUT", "/v1/catalog/register", node).await.0
+        secure.send_request(&client, &secure.root, "PUT", "/v1/catalog/register", node).await.0
     };
     assert_eq!(register(json!({"Name": "up", "Definition": {"HTTP": "http://a", "Expect": "("}})).await, 400);
     assert_eq!(register(json!({"Name": "up", "ServiceID": "db", "Definition": definition})).await, 200);
     let get = async |path| {
-        serde_json::from_str::<Value>(&secure.ask(&client, &secure.root, "GET", path, Value::Null).await.1).unwrap()
+        serde_json::from_str::<Value>(&secure.send_request(&client, &secure.root, "GET", path, Value::Null).await.1)
+            .unwrap()
     };
     let passing = async || get("/v1/health/service/db?passing").await.get(0).cloned();
     assert_eq!(until("it passes", &passing).await["Checks"][0]["Definition"], definition);
@@ -54,7 +55,7 @@ async fn an_external_instance_is_checked_retained_and_explained() {
         );
         assert!(out.contains(expected), "{command}: {out}{error}");
     }
-    assert_eq!(secure.ask(&client, "", "GET", "/v1/health/votes", Value::Null).await.1, "[]");
+    assert_eq!(secure.send_request(&client, "", "GET", "/v1/health/votes", Value::Null).await.1, "[]");
 
     let ports = async || dig::ports(secure.cluster.ip(4), "db").await;
     assert_eq!(ports().await, Some(vec![1]));

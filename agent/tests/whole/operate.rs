@@ -34,7 +34,7 @@ async fn figures_are_counted_and_named_as_consul_names_them() {
     let mortal = cluster.put(&agent, "/v1/session/create", r#"{"TTL":"60s"}"#).await.unwrap().1;
     let mortal: Value = serde_json::from_str(&mortal).unwrap();
     cluster.put(&agent, &format!("/v1/session/renew/{}", mortal["ID"].as_str().unwrap()), "").await.unwrap();
-    crate::dig::ask(agent.ip, "consul.service.consul", hickory_proto::rr::RecordType::A).await.unwrap();
+    crate::dig::resolve(agent.ip, "consul.service.consul", hickory_proto::rr::RecordType::A).await.unwrap();
     // A DNS answer is counted after it was sent, so possibly after it has arrived.
     let text = until("the DNS answer among the figures", async || {
         let scrape = cluster.http.get(agent.url("/v1/agent/metrics?format=prometheus")).send().await.unwrap();

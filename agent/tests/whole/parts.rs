@@ -36,7 +36,7 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     cluster.up(&client).await;
     cluster.up(&strict).await;
     register(&cluster, &servers[0], 1).await;
-    let count = async |agent: &Agent| Some(dig::ask(agent.ip, WEB, RecordType::A).await?.1.len());
+    let count = async |agent: &Agent| Some(dig::resolve(agent.ip, WEB, RecordType::A).await?.1.len());
     until("the service at the client agent", async || count(&client).await.filter(|found| *found == 1)).await;
     assert_eq!(count(&strict).await, Some(1), "it asks a majority");
     register(&cluster, &servers[0], 2).await;
@@ -54,11 +54,12 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     servers.iter_mut().for_each(Agent::kill);
     for _ in 0..100 {
         assert_eq!(
-            dig::ask(client.ip, WEB, RecordType::A).await.unwrap(),
+            dig::resolve(client.ip, WEB, RecordType::A).await.unwrap(),
             (ResponseCode::NoError, vec!["10.0.0.2".to_owned()])
         );
     }
-    let (code, _) = until("an answer without stale rows", async || dig::ask(strict.ip, WEB, RecordType::A).await).await;
+    let (code, _) =
+        until("an answer without stale rows", async || dig::resolve(strict.ip, WEB, RecordType::A).await).await;
     assert_eq!(code, ResponseCode::ServFail);
     until("answers that are marked as stale", async || {
         is_stale(&dig::edns(client.ip, WEB, RecordType::A).await?).then_some(())
@@ -73,7 +74,7 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     client.signal(nix::sys::signal::Signal::SIGTERM);
     client.ended().await;
     client.start();
-    let found = until("an answer after the restart", async || dig::ask(client.ip, WEB, RecordType::A).await).await;
+    let found = until("an answer after the restart", async || dig::resolve(client.ip, WEB, RecordType::A).await).await;
     assert_eq!(found, (ResponseCode::NoError, vec!["10.0.0.2".to_owned()]));
 
     servers.iter_mut().for_each(Agent::start);
@@ -102,6 +103,6 @@ async fn a_large_service_arrives_over_a_slow_link() {
     }
     let client = cluster.client(4);
     let resolve =
-        async || dig::ask(client.ip, WEB, RecordType::A).await.filter(|(code, _)| *code != ResponseCode::ServFail);
+        async || dig::resolve(client.ip, WEB, RecordType::A).await.filter(|(code, _)| *code != ResponseCode::ServFail);
     assert_eq!(until("the service", resolve).await, (ResponseCode::NoError, vec!["10.0.0.1".to_owned()]));
 }

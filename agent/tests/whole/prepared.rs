@@ -32,7 +32,7 @@ async fn a_query_made_over_http_is_answered_by_a_client_agents_dns() {
     }))
     .await;
 
-    let (code, answers) = dig::ask(client.ip, "site-web.query.consul", RecordType::A).await.unwrap();
+    let (code, answers) = dig::resolve(client.ip, "site-web.query.consul", RecordType::A).await.unwrap();
     assert_eq!((code, &*answers), (ResponseCode::NoError, &["10.0.0.1".to_owned(), "10.0.0.2".to_owned()][..]));
     let by_tcp = dig::tcp(client.ip, "site-web.query.consul", RecordType::SRV).await.unwrap();
     assert_eq!(by_tcp.answers.len(), 2);
@@ -53,6 +53,6 @@ async fn a_query_made_over_http_is_answered_by_a_client_agents_dns() {
 
     let status = cluster.http.delete(client.url(&format!("/v1/query/{id}"))).send().await.unwrap().status();
     assert_eq!(status, 200);
-    let (code, _) = dig::ask(client.ip, "site-web.query.consul", RecordType::A).await.unwrap();
+    let (code, _) = dig::resolve(client.ip, "site-web.query.consul", RecordType::A).await.unwrap();
     assert_eq!(code, ResponseCode::NXDomain);
 }

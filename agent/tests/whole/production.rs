@@ -3,7 +3,7 @@
 //! Start with [`Secure::new`], add client agents with [`Secure::client`], and give each service its own
 //! [`Secure::service_token`].
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, send_request, until, write};
 use lictor_examples::production::{self, Folder};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ impl Secure {
             self.cluster.up(server).await;
             until("healthy servers", async || {
                 let (_, health) =
-                    self.ask(server, &self.root, "GET", "/v1/operator/autopilot/health", Value::Null).await;
+                    self.send_request(server, &self.root, "GET", "/v1/operator/autopilot/health", Value::Null).await;
                 let health: Value = serde_json::from_str(&health).ok()?;
                 let voters = health["Servers"].as_array()?.iter().filter(|server| server["Voter"] == true).count();
                 (health["Healthy"] == true && voters == self.servers.len()).then_some(())
@@ -77,7 +77,7 @@ impl Secure {
 
     /// A write that must succeed.
     pub async fn put(&self, agent: &Agent, token: &str, path: &str, body: Value) {
-        let (status, response) = self.ask(agent, token, "PUT", path, body).await;
+        let (status, response) = self.send_request(agent, token, "PUT", path, body).await;
         assert_eq!(status, 200, "{path}: {response}");
     }
 
@@ -92,38 +92,45 @@ impl Secure {
     }
 
     /// Status and body of an answer.
-    pub async fn ask(&self, agent: &Agent, token: &str, method: &str, path: &str, body: Value) -> (u16, String) {
-        ask(&self.cluster, agent, token, method, path, &body).await
+    pub async fn send_request(
+        &self,
+        agent: &Agent,
+        token: &str,
+        method: &str,
+        path: &str,
+        body: Value,
+    ) -> (u16, String) {
+        send_request(&self.cluster, agent, token, method, path, &body).await
     }
 
     /// As the operator, at the first server.
-    pub async fn order(&self, method: &str, path: &str, body: Value) -> String {
-        let (status, answer) = self.ask(&self.servers[0], &self.root, method, path, body).await;
+    pub async fn admin_request(&self, method: &str, path: &str, body: Value) -> String {
+        let (status, answer) = self.send_request(&self.servers[0], &self.root, method, path, body).await;
         assert_eq!(status, 200, "{path}: {answer}");
         answer
     }
 
     pub async fn joined(&self, agent: &Agent) {
         until("the new agent in the catalog", async || {
-            let asked = self.cluster.http.get(agent.url("/v1/catalog/nodes")).header("x-consul-token", &self.root);
-            asked.send().await.ok()?.text().await.ok()?.contains(&format!("\"{}\"", agent.name)).then_some(())
+            let request = self.cluster.http.get(agent.url("/v1/catalog/nodes")).header("x-consul-token", &self.root);
+            request.send().await.ok()?.text().await.ok()?.contains(&format!("\"{}\"", agent.name)).then_some(())
         })
         .await;
     }
 
     /// The secret of a new token with these rules, in a policy of this name.
     pub async fn token(&self, name: &str, rules: &str) -> String {
-        self.order("PUT", "/v1/acl/policy", json!({"Name": name, "Rules": rules})).await;
-        let token = self.order("PUT", "/v1/acl/token", json!({"Policies": [{"Name": name}]})).await;
+        self.admin_request("PUT", "/v1/acl/policy", json!({"Name": name, "Rules": rules})).await;
+        let token = self.admin_request("PUT", "/v1/acl/token", json!({"Policies": [{"Name": name}]})).await;
         serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned()
     }
 
     /// A client over TLS that shows this certificate.
     pub fn tls(&self, own: Option<&[u8]>) -> reqwest::ClientBuilder {
-        let authority = std::fs::read(self.folder.join("operator/consul-agent-ca.pem")).unwrap();
-        let authority = reqwest::Certificate::from_pem(&authority).unwrap();
+        let ca = std::fs::read(self.folder.join("operator/consul-agent-ca.pem")).unwrap();
+        let ca = reqwest::Certificate::from_pem(&ca).unwrap();
         let client = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30));
-        let client = client.tls_certs_only([authority]);
+        let client = client.tls_certs_only([ca]);
         match own {
             Some(own) => client.identity(reqwest::Identity::from_pem(own).unwrap()),
             None => client,
@@ -131,7 +138,7 @@ impl Secure {
     }
 
     /// What a server answers to the holder of a certificate on the port for agents.
-    pub async fn told(&self, own: Option<&[u8]>, path: &str, body: Vec<u8>) -> (u16, String) {
+    pub async fn post_to_server_port(&self, own: Option<&[u8]>, path: &str, body: Vec<u8>) -> (u16, String) {
         let client = self.tls(own).http2_prior_knowledge().build().unwrap();
         let url = format!("https://{}:8300{path}", self.servers[0].ip);
         let answer = client.post(url).body(body).send().await.unwrap();

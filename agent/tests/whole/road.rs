@@ -12,7 +12,7 @@ use std::process::Command;
 const WEB: &str = "web.service.consul";
 
 async fn srv_count(agent: &Agent) -> Option<usize> {
-    let (code, answers) = dig::ask(agent.ip, WEB, RecordType::SRV).await?;
+    let (code, answers) = dig::resolve(agent.ip, WEB, RecordType::SRV).await?;
     matches!(code, ResponseCode::NoError | ResponseCode::NXDomain).then_some(answers.len())
 }
 
@@ -48,7 +48,7 @@ async fn a_service_is_found_checked_and_lost_everywhere() {
     {
         let all: Vec<&Agent> = servers.iter().chain([&client]).collect();
         all_see(&all, 1).await;
-        let (_, answers) = dig::ask(client.ip, WEB, RecordType::SRV).await.unwrap();
+        let (_, answers) = dig::resolve(client.ip, WEB, RecordType::SRV).await.unwrap();
         assert_eq!(answers, ["1 1 8080 client4.node.dc1.consul."]);
         let by_tcp = dig::tcp(servers[2].ip, WEB, RecordType::SRV).await.unwrap();
         assert_eq!(by_tcp.answers.len(), 1);
@@ -67,7 +67,7 @@ async fn a_service_is_found_checked_and_lost_everywhere() {
     .await;
     assert_eq!(critical["Output"], "Agent not live or unreachable");
     all_see(&servers.iter().collect::<Vec<_>>(), 0).await;
-    assert_eq!(dig::ask(servers[0].ip, WEB, RecordType::SRV).await.unwrap().0, ResponseCode::NXDomain);
+    assert_eq!(dig::resolve(servers[0].ip, WEB, RecordType::SRV).await.unwrap().0, ResponseCode::NXDomain);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

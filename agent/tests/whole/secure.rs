@@ -70,15 +70,15 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
     let capture = Capture::begin(secure.cluster.ip(0));
     let agents = [secure.client(4, "web1").await, secure.client(5, "web2").await];
     for agent in &agents {
-        let (_, nodes) = secure.ask(agent, "", "GET", "/v1/catalog/nodes", Value::Null).await;
+        let (_, nodes) = secure.send_request(agent, "", "GET", "/v1/catalog/nodes", Value::Null).await;
         assert_eq!(nodes, "[]", "without a token there is nothing to see");
     }
     // The name passes between agents and servers, among servers, in gossip, and over HTTPS.
-    let (status, told) = secure
-        .ask(&agents[0], &secure.root, "PUT", "/v1/agent/service/register", json!({"Name": NAME, "Port": 1}))
+    let (status, response) = secure
+        .send_request(&agents[0], &secure.root, "PUT", "/v1/agent/service/register", json!({"Name": NAME, "Port": 1}))
         .await;
-    assert_eq!(status, 200, "{told}");
-    secure.ask(&agents[0], &secure.root, "PUT", &format!("/v1/event/fire/{NAME}"), json!(NAME)).await;
+    assert_eq!(status, 200, "{response}");
+    secure.send_request(&agents[0], &secure.root, "PUT", &format!("/v1/event/fire/{NAME}"), json!(NAME)).await;
     let https = secure.tls(None).build().unwrap();
     for agent in secure.servers.iter().chain(&agents[..1]) {
         until("the service", async || {
@@ -91,7 +91,7 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
         })
         .await;
         until("the event", async || {
-            let (_, events) = secure.ask(agent, &secure.root, "GET", "/v1/event/list", Value::Null).await;
+            let (_, events) = secure.send_request(agent, &secure.root, "GET", "/v1/event/list", Value::Null).await;
             events.contains(NAME).then_some(())
         })
         .await;
@@ -109,8 +109,9 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
     // Another name than the one that was invited gets nothing, and neither does an agent without an invitation.
     let other = secure.agent(6, "web3", &secure.config_dir("web1"), &["-node=web3"]);
     until("a refusal", async || other.log().contains("Failed JWT claim assertion").then_some(())).await;
-    let stranger = secure.cluster.client(7);
-    until("a refusal", async || stranger.log().contains("gossip is encrypted there and not here").then_some(())).await;
-    let (status, told) = secure.ask(&stranger, &secure.root, "GET", "/v1/catalog/nodes", Value::Null).await;
-    assert!(status == 500 && !told.contains("server1"), "{told}");
+    let outsider = secure.cluster.client(7);
+    until("a refusal", async || outsider.log().contains("gossip is encrypted there and not here").then_some(())).await;
+    let (status, response) =
+        secure.send_request(&outsider, &secure.root, "GET", "/v1/catalog/nodes", Value::Null).await;
+    assert!(status == 500 && !response.contains("server1"), "{response}");
 }

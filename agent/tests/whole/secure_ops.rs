@@ -82,7 +82,7 @@ async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
         let warns = log.lines().any(|line| line.contains("WARN") && !line.contains("runs Raft although"));
         assert!(banner.iter().all(|line| log.contains(line)) && !warns, "{log}");
     }
-    assert_eq!(secure.order("GET", "/v1/agent/members", Value::Null).await.matches(r#""acls":"1""#).count(), 2);
+    assert_eq!(secure.admin_request("GET", "/v1/agent/members", Value::Null).await.matches(r#""acls":"1""#).count(), 2);
 
     // The certificate is not among the configuration's paths.
     secure.servers[1].kill();
@@ -92,7 +92,7 @@ async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
     succeed(&secure.folder, &["renew"]);
     until("the new certificate", async || certificate(&secure, &server).await.filter(|new| *new != first)).await;
     for changed in [true, false] {
-        let report = secure.order("PUT", "/v1/agent/reload?report", Value::Null).await;
+        let report = secure.admin_request("PUT", "/v1/agent/reload?report", Value::Null).await;
         assert_eq!(report.contains("tls.internal_rpc.cert_file"), changed, "{report}");
     }
 }
@@ -109,7 +109,7 @@ async fn the_ca_is_replaced_in_three_steps() {
     for (host, (file, content)) in (4..).zip(steps) {
         write(&operator.join(file), &content);
         succeed(&secure.folder, &["renew"]);
-        secure.order("PUT", "/v1/agent/reload", Value::Null).await;
+        secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
         let agent = secure.client(host, &format!("web{host}")).await;
         assert_eq!(read(&secure.config_dir(&agent.name), "authority.pem"), read(&operator, ca));
     }
@@ -121,13 +121,13 @@ async fn a_revoked_node_loses_its_tokens_and_stays_out_of_the_catalog() {
     let secure = Secure::new(1).await;
     let mut lost = secure.client(4, "web1").await;
     for description in ["Auto Config DNS Token for Node \"web1\"", "Auto Config Token for Node \"web10\""] {
-        secure.order("PUT", "/v1/acl/token", json!({"Description": description})).await;
+        secure.admin_request("PUT", "/v1/acl/token", json!({"Description": description})).await;
     }
     refuse(&secure.folder, &["revoke", "server1"], "is a server");
     refuse(&secure.folder, &["revoke", "web2"], "no node, member or token");
     refuse(&secure.folder, &["revoke", "-token=anonymous", "web1"], "403");
     assert!(succeed(&secure.folder, &["revoke", "WEB1"]).contains("gossip key"));
-    let get = async |path: &str| secure.order("GET", path, Value::Null).await;
+    let get = async |path: &str| secure.admin_request("GET", path, Value::Null).await;
     let tokens = get("/v1/acl/tokens").await;
     assert!(!tokens.contains(r#"for Node \"web1\""#) && tokens.contains("web10"), "{tokens}");
 
@@ -146,7 +146,7 @@ async fn deleting_a_configured_token_warns_that_it_returns() {
     let server = &secure.servers[0];
     let admin = secure.token("admin", "acl = \"write\"").await;
     let tokens: Vec<Value> = until("the configured tokens", async || {
-        let tokens = secure.order("GET", "/v1/acl/tokens", Value::Null).await;
+        let tokens = secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await;
         tokens.contains("\"DNS\"").then(|| serde_json::from_str(&tokens).unwrap())
     })
     .await;

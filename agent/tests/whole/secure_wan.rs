@@ -34,7 +34,7 @@ async fn secondary_server(secure: &Secure, number: u8, flags: &[&str]) -> Agent 
 async fn shows(secure: &Secure, agent: &Agent, path: &str, text: &str) {
     secure.cluster.up(agent).await;
     until(&format!("{text} in {path} at {}", agent.name), async || {
-        let (status, body) = secure.ask(agent, &secure.root, "GET", path, Value::Null).await;
+        let (status, body) = secure.send_request(agent, &secure.root, "GET", path, Value::Null).await;
         (status == 200 && body.contains(text)).then_some(())
     })
     .await;
@@ -51,7 +51,7 @@ async fn secondary_client(secure: &Secure, host: u8, name: &str) -> Agent {
 
 async fn resolves(agent: &Agent, name: &str, to: &Agent) {
     until(&format!("{name} at {}", agent.name), async || {
-        dig::ask(agent.ip, name, RecordType::A).await.filter(|(_, answers)| *answers == [to.ip.to_string()])
+        dig::resolve(agent.ip, name, RecordType::A).await.filter(|(_, answers)| *answers == [to.ip.to_string()])
     })
     .await;
 }
@@ -73,9 +73,11 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     let mut secure = Secure::new(1).await;
     // The folder keeps the first key.
     for method in ["POST", "PUT"] {
-        secure.order(method, "/v1/operator/keyring", json!({"Key": NEW_KEY})).await;
+        secure.admin_request(method, "/v1/operator/keyring", json!({"Key": NEW_KEY})).await;
     }
-    secure.order("DELETE", "/v1/operator/keyring", json!({"Key": settings(&secure, "server1")["encrypt"]})).await;
+    secure
+        .admin_request("DELETE", "/v1/operator/keyring", json!({"Key": settings(&secure, "server1")["encrypt"]}))
+        .await;
     succeed(&secure.folder, &["add-datacenter", "-datacenter=dc2", &server_flag(&secure, 11)]);
     let mut server = secondary_server(&secure, 1, &[]).await;
     shows(&secure, &server, "/v1/operator/replication", r#""Running":true"#).await;
@@ -84,7 +86,7 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     let far = secondary_client(&secure, 14, "web1").await;
     let web = secure.service_token("web").await;
     // An agent of the secondary is none of the primary, although that has the root of its chain.
-    let leaf = secure.ask(&server, &secure.root, "GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await.1;
+    let leaf = secure.send_request(&server, &secure.root, "GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await.1;
     let chain = serde_json::from_str::<Value>(&leaf).unwrap()["CertPEM"].as_str().unwrap().to_owned();
     let intermediate = chain.split_inclusive("-----END CERTIFICATE-----\n").nth(1).unwrap();
     let agent = secure.tls(Some(&[certificate_of(&far), intermediate.into()].concat()));
@@ -95,22 +97,22 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     secure.put(&far, &web, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
     resolves(&near, "web.service.dc2.consul", &far).await;
     let local = json!({"Local": true, "ServiceIdentities": [{"ServiceName": "web"}]});
-    let local: Value = serde_json::from_str(&secure.order("PUT", "/v1/acl/token", local).await).unwrap();
+    let local: Value = serde_json::from_str(&secure.admin_request("PUT", "/v1/acl/token", local).await).unwrap();
     for (token, code) in [(secure.root.as_str(), 0), (local["SecretID"].as_str().unwrap(), 3)] {
         assert_eq!(lictor(Some(&near), &["health", "-datacenter=dc2", "-token", token, "web"]).0, code);
     }
     // The agents keep their copies of the DNS token when the original changes.
     let dns = settings(&secure, "server1")["acl"]["tokens"]["dns"].as_str().unwrap().to_owned();
-    let (_, original) = secure.ask(&secure.servers[0], &dns, "GET", "/v1/acl/token/self", Value::Null).await;
+    let (_, original) = secure.send_request(&secure.servers[0], &dns, "GET", "/v1/acl/token/self", Value::Null).await;
     let mut original: Value = serde_json::from_str(&original).unwrap();
     original["ServiceIdentities"] = json!([{"ServiceName": "other"}]);
-    secure.order("PUT", &format!("/v1/acl/token/{}", original["AccessorID"].as_str().unwrap()), original).await;
+    secure.admin_request("PUT", &format!("/v1/acl/token/{}", original["AccessorID"].as_str().unwrap()), original).await;
     resolves(&near, "web1.node.dc2.consul", &far).await;
     for agent in [&server, &far] {
         resolves(agent, "app1.node.dc1.consul", &near).await;
     }
     let query = json!({"Name": "web", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}});
-    secure.order("POST", "/v1/query", query).await;
+    secure.admin_request("POST", "/v1/query", query).await;
     resolves(&near, "web.query.consul", &far).await;
     let root = format!("-token={}", secure.root);
     until("no problem", async || (lictor(Some(&far), &["doctor", &root]).0 == 0).then_some(())).await;
@@ -128,7 +130,7 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     server.kill();
     assert!(diagnosed(&near, &secure.root, "datacenter-lost").await.contains("dc2"));
     resolves(&near, "web.query.consul", &far).await;
-    let (code, _) = dig::ask(secure.servers[0].ip, "web.query.consul", RecordType::A).await.unwrap();
+    let (code, _) = dig::resolve(secure.servers[0].ip, "web.query.consul", RecordType::A).await.unwrap();
     assert_eq!(code, ResponseCode::ServFail);
     for command in [&["keyring", "-list"][..], &["operator", "usage", "instances", "-all-datacenters"]] {
         let (code, out, warning) = lictor(Some(&near), &[command, &[&root]].concat());
@@ -156,8 +158,8 @@ async fn a_secondary_is_maintained_from_the_folder() {
     config["datacenter"] = json!("dc2");
     config["auto_config"]["server_addresses"] = json!([servers[0].ip]);
     fs::write(dir.join("agent.json"), config.to_string()).unwrap();
-    let stranger = secure.agent(15, "web2", &dir, &[]);
-    until("its refusal", async || stranger.log().contains("audience").then_some(())).await;
+    let outsider = secure.agent(15, "web2", &dir, &[]);
+    until("its refusal", async || outsider.log().contains("audience").then_some(())).await;
 
     let _web = secondary_client(&secure, 14, "web1").await;
     let primary = format!("-http-addr={}:8500", secure.servers[0].ip);
@@ -186,11 +188,11 @@ async fn a_failed_or_repeated_attempt_changes_nothing() {
     secure.servers[0].start();
     secure.healthy().await;
     succeed(folder, &add);
-    let stranger = crate::stand_in::StandIn::start(secure.cluster.ip(99), None).await;
+    let outsider = crate::stand_in::StandIn::start(secure.cluster.ip(99), None).await;
     let mut invite = tokio::process::Command::new(crate::cluster::LICTOR);
-    invite.args(["secure", "join-token", "-node=web1", "-folder"]).arg(folder).env("CONSUL_HTTP_ADDR", &stranger.url);
+    invite.args(["secure", "join-token", "-node=web1", "-folder"]).arg(folder).env("CONSUL_HTTP_ADDR", &outsider.url);
     assert!(invite.output().await.unwrap().status.success());
-    assert!(stranger.requests().is_empty(), "the folder's token goes only to its servers");
+    assert!(outsider.requests().is_empty(), "the folder's token goes only to its servers");
     let first = settings(&secure, "dc2-server1");
     assert_eq!(first["advertise_addr_wan"], "127.0.0.9");
     assert!(!first.to_string().contains(&secure.root), "the management token stays in the primary");
@@ -200,7 +202,7 @@ async fn a_failed_or_repeated_attempt_changes_nothing() {
     fs::remove_file(folder.join("operator/dc2-cluster.json")).unwrap();
     succeed(folder, &add);
     assert_eq!(settings(&secure, "dc2-server1"), first);
-    assert_eq!(secure.order("GET", "/v1/acl/tokens", Value::Null).await.matches("Replication to").count(), 1);
+    assert_eq!(secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await.matches("Replication to").count(), 1);
 }
 
 #[tokio::test]
@@ -225,10 +227,10 @@ async fn the_folder_repairs_a_replication_token_and_follows_a_promotion() {
     let mut server = secondary_server(&secure, 1, &[]).await;
     shows(&secure, &server, "/v1/operator/replication", r#""Running":true"#).await;
     let secret = settings(&secure, "dc2-server1")["acl"]["tokens"]["replication"].as_str().unwrap().to_owned();
-    let token = secure.ask(&secure.servers[0], &secret, "GET", "/v1/acl/token/self", Value::Null).await.1;
+    let token = secure.send_request(&secure.servers[0], &secret, "GET", "/v1/acl/token/self", Value::Null).await.1;
     let token: Value = serde_json::from_str(&token).unwrap();
     for (kind, id) in [("policy", &token["Policies"][0]["ID"]), ("token", &token["AccessorID"])] {
-        secure.order("DELETE", &format!("/v1/acl/{kind}/{}", id.as_str().unwrap()), Value::Null).await;
+        secure.admin_request("DELETE", &format!("/v1/acl/{kind}/{}", id.as_str().unwrap()), Value::Null).await;
         shows(&secure, &secure.servers[0], "/v1/operator/replication", "refuses acl.tokens.replication").await;
         assert!(add(&secure, "dc2", 11).contains("valid again"), "{kind}");
         shows(&secure, &secure.servers[0], "/v1/operator/replication", r#""Problem":"""#).await;
@@ -238,7 +240,10 @@ async fn the_folder_repairs_a_replication_token_and_follows_a_promotion() {
     server.kill();
     let server = secondary_server(&secure, 1, &[r#"-hcl=primary_datacenter = "dc2""#]).await;
     shows(&secure, &server, "/v1/catalog/nodes", "dc2-server1").await;
-    assert_eq!(secure.ask(&server, &secure.root, "DELETE", "/v1/operator/replication", Value::Null).await.0, 200);
+    assert_eq!(
+        secure.send_request(&server, &secure.root, "DELETE", "/v1/operator/replication", Value::Null).await.0,
+        200
+    );
     shows(&secure, &server, "/v1/operator/replication", r#""Enabled":false"#).await;
     add(&secure, "dc3", 21);
     assert_eq!(settings(&secure, "dc3-server1")["primary_datacenter"], "dc2");

@@ -7,17 +7,17 @@ use std::path::Path;
 use std::process::Command;
 
 /// Makes certificates in a folder, as the command line does.
-fn made(folder: &Path, args: &[&str]) {
+fn run_tls_command(folder: &Path, args: &[&str]) {
     std::fs::create_dir_all(folder).expect("the test's directory is writable");
     let output = Command::new(LICTOR).arg("tls").args(args).current_dir(folder).output().expect("the binary runs");
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// An authority, and certificates for servers and for client agents.
-fn authority(folder: &Path) {
-    made(folder, &["ca", "create"]);
-    made(folder, &["cert", "create", "-server"]);
-    made(folder, &["cert", "create", "-client"]);
+fn create_certificates(folder: &Path) {
+    run_tls_command(folder, &["ca", "create"]);
+    run_tls_command(folder, &["cert", "create", "-server"]);
+    run_tls_command(folder, &["cert", "create", "-client"]);
 }
 
 /// The settings of an agent of this kind, and further ones.
@@ -32,15 +32,15 @@ fn settings(folder: &Path, kind: &str, more: &str) -> String {
 }
 
 fn reload(agent: &Agent) {
-    let (code, _, told) = lictor(Some(agent), &["reload"]);
-    assert_eq!(code, 0, "{}: {told}", agent.name);
+    let (code, _, message) = lictor(Some(agent), &["reload"]);
+    assert_eq!(code, 0, "{}: {message}", agent.name);
 }
 
 #[tokio::test]
 async fn a_cluster_is_moved_to_tls_while_it_works() {
     let cluster = Cluster::new();
     let folder = cluster.dir.join("certificates");
-    authority(&folder);
+    create_certificates(&folder);
     let config = |name: &str| cluster.dir.join(format!("{name}.hcl"));
     let start = |host: u8, kind: &str, args: &[&str]| {
         let name = format!("{kind}{host}");
@@ -78,20 +78,20 @@ async fn a_cluster_is_moved_to_tls_while_it_works() {
                 .await;
         }
     }
-    let stranger = cluster.client(5);
-    let told = until("what a stranger hears", async || {
-        let (status, told) = cluster.get(&stranger, "/v1/kv/0/client4").await.ok()?;
-        (status == 500 && told.contains("certificate")).then_some(told)
+    let outsider = cluster.client(5);
+    let message = until("what a stranger hears", async || {
+        let (status, message) = cluster.get(&outsider, "/v1/kv/0/client4").await.ok()?;
+        (status == 500 && message.contains("certificate")).then_some(message)
     })
     .await;
-    assert!(told.contains("set cert_file, key_file and verify_outgoing in tls.internal_rpc"), "{told}");
+    assert!(message.contains("set cert_file, key_file and verify_outgoing in tls.internal_rpc"), "{message}");
 }
 
 #[tokio::test]
 async fn certificates_come_from_the_servers_and_a_service_is_no_agent() {
     let cluster = Cluster::new();
     let folder = cluster.dir.join("certificates");
-    authority(&folder);
+    create_certificates(&folder);
     let config = cluster.dir.join("server.hcl");
     let verified = "verify_incoming = true verify_outgoing = true verify_server_hostname = true";
     write(&config, &(settings(&folder, "server", verified) + " auto_encrypt { allow_tls = true }"));
@@ -114,8 +114,8 @@ async fn certificates_come_from_the_servers_and_a_service_is_no_agent() {
     let own = format!("-hcl=tls {{ defaults {{ cert_file = {certificate:?} key_file = {key:?} }} }}");
     let service = cluster.agent(3, "service", &[&join, &trusting, &own]);
     until("a refusal", async || {
-        let (status, told) = cluster.get(&service, "/v1/kv/a").await.ok()?;
-        (status == 500 && told.contains("agents that have a certificate")).then_some(())
+        let (status, message) = cluster.get(&service, "/v1/kv/a").await.ok()?;
+        (status == 500 && message.contains("agents that have a certificate")).then_some(())
     })
     .await;
 }
@@ -124,7 +124,7 @@ async fn certificates_come_from_the_servers_and_a_service_is_no_agent() {
 async fn what_is_wrong_with_a_certificate_is_said_and_the_last_good_one_stays() {
     let cluster = Cluster::new();
     let folder = cluster.dir.join("certificates");
-    authority(&folder);
+    create_certificates(&folder);
     let config = cluster.dir.join("dev.hcl");
     write(&config, &settings(&folder, "server", ""));
     let file = format!("-config-file={}", config.display());
@@ -135,8 +135,8 @@ async fn what_is_wrong_with_a_certificate_is_said_and_the_last_good_one_stays() 
     let https = reqwest::Client::builder().no_proxy().tls_certs_only([trusted]);
     let https = https.resolve("server.dc1.consul", (agent.ip, 8501).into()).build().expect("a client");
     let serves = async || {
-        let asked = https.get("https://server.dc1.consul:8501/v1/status/leader").send().await;
-        assert_eq!(asked.expect("TLS as before").status(), 200);
+        let response = https.get("https://server.dc1.consul:8501/v1/status/leader").send().await;
+        assert_eq!(response.expect("TLS as before").status(), 200);
     };
     serves().await;
 
@@ -151,13 +151,16 @@ async fn what_is_wrong_with_a_certificate_is_said_and_the_last_good_one_stays() 
     ];
     for (content, expected) in cases {
         std::fs::write(&own, content).expect("writable");
-        let (code, _, told) = lictor(Some(&agent), &["reload"]);
-        assert!(code == 1 && told.contains("dc1-server-consul-0.pem") && told.contains(expected), "{code} {told}");
+        let (code, _, message) = lictor(Some(&agent), &["reload"]);
+        assert!(
+            code == 1 && message.contains("dc1-server-consul-0.pem") && message.contains(expected),
+            "{code} {message}"
+        );
         serves().await;
     }
     std::fs::remove_file(&own).expect("it is there");
-    let (code, _, told) = lictor(Some(&agent), &["reload"]);
-    assert!(code == 1 && told.contains("no such file"), "{code} {told}");
+    let (code, _, message) = lictor(Some(&agent), &["reload"]);
+    assert!(code == 1 && message.contains("no such file"), "{code} {message}");
     std::fs::write(&own, good).expect("writable");
     reload(&agent);
     serves().await;
@@ -179,10 +182,10 @@ async fn keys_of_gossip_change_and_no_event_is_lost() {
         members.as_array().expect("a list").iter().filter(|member| member["Status"] == 1).count()
     };
     until("three members", async || (members(&agents[0]).await == 3).then_some(())).await;
-    let order = |agent: &Agent, args: &[&str]| lictor(Some(agent), &[&["keyring"], args].concat());
-    let told = async |agents: &[Agent], name: &str| {
-        let (status, told) = cluster.put(&agents[1], &format!("/v1/event/fire/{name}"), "").await.expect("fired");
-        assert_eq!(status, 200, "{told}");
+    let keyring = |agent: &Agent, args: &[&str]| lictor(Some(agent), &[&["keyring"], args].concat());
+    let fire_event = async |agents: &[Agent], name: &str| {
+        let (status, message) = cluster.put(&agents[1], &format!("/v1/event/fire/{name}"), "").await.expect("fired");
+        assert_eq!(status, 200, "{message}");
         for agent in agents {
             until("the event", async || {
                 let heard = cluster.get(agent, &format!("/v1/event/list?name={name}")).await.ok()?.1;
@@ -197,30 +200,30 @@ async fn keys_of_gossip_change_and_no_event_is_lost() {
         ("removed", [format!("-remove={OLD}")]),
     ] {
         // Any agent passes it on to all.
-        let (code, _, error) = order(&agents[2], &[&args[0]]);
+        let (code, _, error) = keyring(&agents[2], &[&args[0]]);
         assert_eq!(code, 0, "{name}: {error}");
-        told(&agents, name).await;
+        fire_event(&agents, name).await;
     }
-    let (_, listed, _) = order(&agents[1], &["-list"]);
+    let (_, listed, _) = keyring(&agents[1], &["-list"]);
     assert!(listed.contains(&format!("{NEW} [3/3]")) && !listed.contains(OLD), "{listed}");
 
     // The new key outlives the process, although the old one stands in the configuration.
     agents[1].kill();
     until("a failed member", async || (members(&agents[0]).await == 2).then_some(())).await;
-    assert_eq!(order(&agents[0], &[&format!("-install={OLD}")]).0, 0);
+    assert_eq!(keyring(&agents[0], &[&format!("-install={OLD}")]).0, 0);
     agents[1].start();
     until("three members", async || (members(&agents[0]).await == 3).then_some(())).await;
     // It was away when that key came, so no member changes to it.
-    let (code, _, error) = order(&agents[0], &[&format!("-use={OLD}")]);
+    let (code, _, error) = keyring(&agents[0], &[&format!("-use={OLD}")]);
     assert!(code == 1 && error.contains("client2: Requested key is not in the keyring"), "{error}");
-    let (_, listed, _) = order(&agents[0], &["-list-primary"]);
+    let (_, listed, _) = keyring(&agents[0], &["-list-primary"]);
     assert!(listed.contains(&format!("{NEW} [3/3]")), "{listed}");
 }
 
 #[tokio::test]
 async fn a_server_that_dies_during_the_handshake_is_unreachable_and_not_misconfigured() {
     let cluster = Cluster::new();
-    made(&cluster.dir, &["ca", "create"]);
+    run_tls_command(&cluster.dir, &["ca", "create"]);
     let mut config = lictor_config::TlsConfig { verify_outgoing: true, ..Default::default() };
     config.rpc.ca_file = Some(cluster.dir.join("consul-agent-ca.pem"));
     let tls = lictor_runtime::tls::Tls::new(&config).unwrap();

@@ -52,17 +52,17 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
 
     let leader = cluster.leader(&servers).await;
     let frozen = (leader + 1) % 3;
-    let asked = (leader + 2) % 3;
+    let queried = (leader + 2) % 3;
     servers[frozen].signal(Signal::SIGSTOP);
     let name = servers[frozen].name.clone();
-    for agent in [&client, &servers[asked]] {
+    for agent in [&client, &servers[queried]] {
         until("the frozen server", async || {
             let troubles = cluster.json(agent, "/v1/health/troubles?stale").await;
             names(&troubles, "Node").contains(&name).then_some(())
         })
         .await;
     }
-    let state = cluster.json(&servers[asked], "/v1/status/servers").await;
+    let state = cluster.json(&servers[queried], "/v1/status/servers").await;
     let of = |name: &str| state["Servers"].as_array().unwrap().iter().find(|server| server["Node"] == name).cloned();
     assert_eq!((&state["Leader"], &state["FailureTolerance"]), (&json!(servers[leader].name), &json!(0)));
     assert_eq!(of(&name).unwrap()["State"], "silent");
@@ -70,15 +70,15 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     // Two of three are gone: what is left says so at once, and since when.
     servers[leader].kill();
     let state = until("a server that misses its leader", async || {
-        let state = cluster.json(&servers[asked], "/v1/status/servers").await;
+        let state = cluster.json(&servers[queried], "/v1/status/servers").await;
         (state["Leader"] == "" && state["Missing"] == 1).then_some(state)
     })
     .await;
     assert!(!state["LeaderlessSince"].as_str().unwrap().is_empty(), "{state}");
-    let asking = cluster.json(&servers[asked], "/v1/operator/autopilot/state?stale");
+    let asking = cluster.json(&servers[queried], "/v1/operator/autopilot/state?stale");
     let autopilot = tokio::time::timeout(Duration::from_secs(5), asking).await.expect("it waits for no leader");
     assert_eq!((&autopilot["Healthy"], autopilot["Servers"].as_object().unwrap().len()), (&json!(false), 3));
-    let troubles = cluster.json(&servers[asked], "/v1/health/troubles?stale").await;
+    let troubles = cluster.json(&servers[queried], "/v1/health/troubles?stale").await;
     assert!(names(&troubles, "Service").contains(&"web".to_owned()), "{troubles}");
     servers[frozen].signal(Signal::SIGCONT);
     servers[leader].start();
@@ -110,7 +110,7 @@ async fn who_asks_for_whom_is_learnt_from_questions_and_watches() {
     register(&cluster, &shop, "web", "passing").await;
     register(&cluster, &closed, "secret", "passing").await;
     for agent in [&shop, &closed] {
-        let found = dig::ask(agent.ip, "db.service.consul", RecordType::A).await.unwrap();
+        let found = dig::resolve(agent.ip, "db.service.consul", RecordType::A).await.unwrap();
         assert_eq!(found.1, [cluster.ip(1).to_string()]);
         let watched = cluster.get(agent, "/v1/health/service/cache?index=1").await.unwrap();
         assert_eq!(watched.0, 200);
@@ -120,8 +120,8 @@ async fn who_asks_for_whom_is_learnt_from_questions_and_watches() {
     let around =
         async |name: &str| cluster.json(&server, &format!("/v1/internal/ui/service-topology/{name}?kind=")).await;
     until("what web asks for", async || {
-        let asked = names(&around("web").await["Upstreams"], "Name");
-        (asked == ["cache", "db"]).then_some(())
+        let upstreams = names(&around("web").await["Upstreams"], "Name");
+        (upstreams == ["cache", "db"]).then_some(())
     })
     .await;
     assert_eq!(names(&around("db").await["Downstreams"], "Name"), ["web"], "the other agent does not learn");

@@ -41,8 +41,8 @@ async fn the_pages_of_a_cluster_are_drawn_by_every_agent() {
         (page["Services"][1] == web(0, 1)).then_some(())
     });
     let failing = cluster.put(&client, "/v1/agent/check/fail/service:web", "");
-    let ((), told) = tokio::join!(failed, failing);
-    assert_eq!(told.unwrap().0, 200);
+    let ((), response) = tokio::join!(failed, failing);
+    assert_eq!(response.unwrap().0, 200);
     let services = cluster.json(&server, &format!("{UI}/services?filter=Service.Tags+contains+v1")).await;
     assert_eq!(
         (&services[0]["Name"], &services[0]["ChecksCritical"], services.as_array().unwrap().len()),
@@ -61,31 +61,31 @@ async fn an_own_service_is_waited_for_by_its_hash_without_any_server() {
         let service = json!({"Name": "web", "Port": port}).to_string();
         assert_eq!(cluster.put(&client, "/v1/agent/service/register", service).await.unwrap().0, 200);
     };
-    let ask = async |query: &str| {
+    let fetch = async |query: &str| {
         let reply = cluster.http.get(client.url(&format!("/v1/agent/service/web{query}"))).send().await.unwrap();
         let hash = reply.headers().get("x-consul-contenthash").map(|hash| hash.to_str().unwrap().to_owned());
         assert!(reply.headers().get("x-consul-index").is_none());
         (reply.status().as_u16(), hash.unwrap_or_default(), reply.text().await.unwrap())
     };
     register(80).await;
-    let (status, hash, body) = ask("").await;
+    let (status, hash, body) = fetch("").await;
     let shown: Value = serde_json::from_str(&body).unwrap();
     assert_eq!((status, &shown["Port"], &shown["ContentHash"]), (200, &json!(80), &json!(hash)));
     assert_eq!(
-        ask(&format!("?hash={hash}&wait=50ms")).await,
+        fetch(&format!("?hash={hash}&wait=50ms")).await,
         (200, hash.clone(), body.clone()),
         "when its time is over"
     );
-    assert_eq!(ask("?hash=other&wait=1m").await, (200, hash.clone(), body));
+    assert_eq!(fetch("?hash=other&wait=1m").await, (200, hash.clone(), body));
     let same = format!("?hash={hash}");
-    let ((status, newer, body), ()) = tokio::join!(ask(&same), async {
+    let ((status, newer, body), ()) = tokio::join!(fetch(&same), async {
         register(80).await;
         register(81).await;
     });
     let shown: Value = serde_json::from_str(&body).unwrap();
     assert_eq!((status, newer != hash, &shown["Port"]), (200, true, &json!(81)));
     let same = format!("?hash={newer}");
-    let (gone, ()) = tokio::join!(ask(&same), async {
+    let (gone, ()) = tokio::join!(fetch(&same), async {
         assert_eq!(cluster.put(&client, "/v1/agent/service/deregister/web", "").await.unwrap().0, 200);
     });
     assert_eq!(gone, (404, String::new(), "unknown service ID: web".to_owned()));

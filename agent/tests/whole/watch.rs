@@ -55,8 +55,12 @@ impl Reader {
 
     /// The data of the next event, which must be of this kind, watch and key.
     async fn expect(&mut self, kind: &str, watch: &str, key: Option<&str>) -> Value {
-        let (told, data) = self.next().await;
-        assert_eq!((told.as_str(), data["Watch"].as_str(), data["Key"].as_str()), (kind, Some(watch), key), "{data}");
+        let (event_kind, data) = self.next().await;
+        assert_eq!(
+            (event_kind.as_str(), data["Watch"].as_str(), data["Key"].as_str()),
+            (kind, Some(watch), key),
+            "{data}"
+        );
         data
     }
 }

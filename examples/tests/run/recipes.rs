@@ -30,14 +30,14 @@ struct Crowd {
     name: &'static str,
     agent: Agent,
     clients: BTreeMap<usize, Child>,
-    told: mpsc::UnboundedReceiver<String>,
-    teller: mpsc::UnboundedSender<String>,
+    receiver: mpsc::UnboundedReceiver<String>,
+    sender: mpsc::UnboundedSender<String>,
 }
 
 impl Crowd {
     fn new(name: &'static str, agent: Agent) -> Self {
-        let (teller, told) = mpsc::unbounded_channel();
-        Self { name, agent, clients: BTreeMap::new(), told, teller }
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Self { name, agent, clients: BTreeMap::new(), receiver, sender }
     }
 
     /// Starts a client. Its name is appended to these arguments.
@@ -46,24 +46,24 @@ impl Crowd {
         let mut command = example(self.name, Some(&self.agent), &[args, &[&name]].concat());
         let mut child = command.env("SESSION_TTL", "2").spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let teller = self.teller.clone();
+        let sender = self.sender.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
-                let _ = teller.send(line);
+                let _ = sender.send(line);
             }
         });
         self.clients.insert(number, child);
     }
 
     async fn next(&mut self) -> String {
-        tokio::time::timeout(TIMEOUT, self.told.recv()).await.expect("a line in time").unwrap()
+        tokio::time::timeout(TIMEOUT, self.receiver.recv()).await.expect("a line in time").unwrap()
     }
 
     /// Checks that the next line of any client is this one's and begins with `line`. Returns the rest of it.
     async fn expect(&mut self, number: usize, line: &str) -> String {
-        let told = self.next().await;
-        let rest = told.strip_prefix(&format!("c{number} {line}"));
-        rest.unwrap_or_else(|| panic!("{told:?} instead of \"c{number} {line}\"")).to_owned()
+        let printed = self.next().await;
+        let rest = printed.strip_prefix(&format!("c{number} {line}"));
+        rest.unwrap_or_else(|| panic!("{printed:?} instead of \"c{number} {line}\"")).to_owned()
     }
 
     fn signal(&self, number: usize, signal: Signal) {
@@ -84,10 +84,10 @@ impl Crowd {
 
     /// The remaining output, once all clients have ended.
     async fn rest(self) -> Vec<String> {
-        let Self { mut told, teller, .. } = self;
-        drop(teller);
+        let Self { mut receiver, sender, .. } = self;
+        drop(sender);
         let mut lines = Vec::new();
-        while let Some(line) = told.recv().await {
+        while let Some(line) = receiver.recv().await {
             lines.push(line);
         }
         lines
@@ -196,8 +196,8 @@ async fn a_barrier_opens_when_all_are_there_and_alive() {
     }
     let mut gone_on = BTreeSet::new();
     for _ in 0..CLIENTS {
-        let told = crowd.next().await;
-        let name = told.strip_suffix(" goes on").unwrap_or_else(|| panic!("{told:?} before all go on"));
+        let printed = crowd.next().await;
+        let name = printed.strip_suffix(" goes on").unwrap_or_else(|| panic!("{printed:?} before all go on"));
         gone_on.insert(name.to_owned());
     }
     assert_eq!(gone_on.len(), CLIENTS);

@@ -299,7 +299,7 @@ fn what_was_not_synced_is_lost_and_nothing_else() {
 }
 
 /// Opens a file with one bit flipped. `None` when it was refused.
-fn turned(image: &[u8], rng: &mut Rng) -> Option<Recovered> {
+fn open_with_flipped_bit(image: &[u8], rng: &mut Rng) -> Option<Recovered> {
     let mut image = image.to_vec();
     let at = usize::try_from(rng.below(image.len() as u64)).unwrap();
     image[at] ^= 1 << rng.below(8);
@@ -325,7 +325,7 @@ fn a_turned_bit_is_refused_or_harmless() {
     let mut rng = Rng::new(3);
     let mut refused = 0;
     for _ in 0..300 {
-        match turned(&closed, &mut rng) {
+        match open_with_flipped_bit(&closed, &mut rng) {
             Some(found) => assert_eq!(found, whole, "after a clean close nothing may be lost silently"),
             None => refused += 1,
         }
@@ -334,7 +334,7 @@ fn a_turned_bit_is_refused_or_harmless() {
     // After a kill, damage in the newest one-sync batch looks like a torn write: that batch may be lost, the vote
     // never.
     for _ in 0..300 {
-        if let Some(found) = turned(&killed, &mut rng) {
+        if let Some(found) = open_with_flipped_bit(&killed, &mut rng) {
             assert!(found == whole || found.log.is_empty(), "only the newest batch may be lost");
             assert_eq!((found.vote, found.snapshot), (whole.vote.clone(), whole.snapshot.clone()));
         }
@@ -345,7 +345,7 @@ fn a_turned_bit_is_refused_or_harmless() {
     let killed = disk.lock().durable.clone();
     drop(store);
     for _ in 0..300 {
-        if let Some(found) = turned(&killed, &mut rng) {
+        if let Some(found) = open_with_flipped_bit(&killed, &mut rng) {
             assert_eq!((found.vote.as_deref(), found.log.len()), (Some(b"three".as_slice()), 5));
         }
     }
@@ -406,7 +406,7 @@ fn a_file_is_private_and_locked() {
 }
 
 /// Runs the engine until it is idle: everything it wants is written, applied and reported.
-fn turn_over(raft: &mut Raft, store: &mut LogStore, applied: &mut Vec<Bytes>) {
+fn run_until_idle(raft: &mut Raft, store: &mut LogStore, applied: &mut Vec<Bytes>) {
     while let Some(ready) = raft.ready() {
         store.write(&ready.store, &States::new(), ready.sync).unwrap();
         for committed in ready.apply {
@@ -436,7 +436,7 @@ fn an_engine_goes_on_from_the_real_store() {
         (store, found) = open(&disk).unwrap();
         let mut raft = Raft::new(&found, Config::default(), Rng::new(life)).unwrap();
         let mut applied = Vec::new();
-        turn_over(&mut raft, &mut store, &mut applied);
+        run_until_idle(&mut raft, &mut store, &mut applied);
         assert!(raft.status().leading && raft.status().members == members);
         assert_eq!(applied, commands, "what was agreed comes out again");
         for number in 0..10 {
@@ -444,7 +444,7 @@ fn an_engine_goes_on_from_the_real_store() {
             raft.propose(command.clone()).unwrap();
             commands.push(command);
         }
-        turn_over(&mut raft, &mut store, &mut applied);
+        run_until_idle(&mut raft, &mut store, &mut applied);
         assert_eq!(applied, commands);
     }
 }

@@ -19,14 +19,14 @@ fn write(world: &mut World, leader: u64, count: usize) {
 }
 
 fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 400, &ALL, &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 400, &ALL, &[]);
     world.compact_at = 5;
     let [away, other] = followers(leader);
     write(&mut world, leader, 20);
     world.crash(away);
     write(&mut world, leader, 8);
     world.start(away);
-    assert!(world.run_until(5_000, |world| level(world, &ALL)));
+    assert!(world.run_until(5_000, |world| caught_up(world, &ALL)));
     assert_eq!(world.states_sent, 0, "trailing entries suffice");
 
     // They are there after a restart too, and on whichever server leads then.
@@ -39,7 +39,7 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: A
     }
     assert!(world.run_until(10_000, settled));
     world.start(away);
-    assert!(world.run_until(5_000, |world| level(world, &ALL)));
+    assert!(world.run_until(5_000, |world| caught_up(world, &ALL)));
     assert_eq!(world.states_sent, 0, "from the disk as well");
 
     let leader = world.leader().expect("it leads");
@@ -47,13 +47,13 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: A
     world.crash(away);
     write(&mut world, leader, 40);
     world.start(away);
-    assert!(world.run_until(5_000, |world| level(world, &ALL)));
+    assert!(world.run_until(5_000, |world| caught_up(world, &ALL)));
     assert!(world.states_sent > 0, "only a limited number of entries is kept");
     world.assert_survived(&ALL);
 }
 
 fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 410, &ALL, &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 410, &ALL, &[]);
     world.compact_at = 5;
     world.install_ms = 3_000;
     let [away, _] = followers(leader);
@@ -67,13 +67,13 @@ fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algori
     }
     write(&mut world, leader, 800);
     assert_eq!(world.states_sent, 1);
-    assert!(world.run_until(200, |world| level(world, &ALL)));
+    assert!(world.run_until(200, |world| caught_up(world, &ALL)));
     world.assert_survived(&ALL);
 }
 
 fn a_server_that_installs_a_state_survives_the_loss_of_its_leader(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(algorithm, 420 + seed, &ALL, &[]);
+        let (mut world, leader) = cluster_with_leader(algorithm, 420 + seed, &ALL, &[]);
         world.compact_at = 5;
         world.install_ms = 3_000;
         let [away, other] = followers(leader);
@@ -99,7 +99,7 @@ fn a_server_that_installs_a_state_survives_the_loss_of_its_leader(algorithm: Alg
         }));
         world.cut.clear();
         world.start(leader);
-        assert!(world.run_until(10_000, |world| settled(world) && level(world, &ALL)));
+        assert!(world.run_until(10_000, |world| settled(world) && caught_up(world, &ALL)));
         world.assert_survived(&ALL);
     }
 }
@@ -121,7 +121,7 @@ fn slow_disks_elect_a_leader_and_keep_it(algorithm: Algorithm) {
 
 fn writes_go_on_with_one_slow_follower(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(algorithm, 460 + seed, &ALL, &[]);
+        let (mut world, leader) = cluster_with_leader(algorithm, 460 + seed, &ALL, &[]);
         let [away, slow] = followers(leader);
         world.slow_disks.insert(slow, 1_200);
         world.crash(away);
@@ -140,7 +140,7 @@ fn writes_go_on_with_one_slow_follower(algorithm: Algorithm) {
 }
 
 fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 480, &ALL, &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 480, &ALL, &[]);
     let [away, _] = followers(leader);
     world.crash(away);
     for _ in 0..300 {
@@ -148,13 +148,13 @@ fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size(algorithm: Algori
         world.run(5);
     }
     world.start(away);
-    assert!(world.run_until(10_000, |world| level(world, &ALL)));
+    assert!(world.run_until(10_000, |world| caught_up(world, &ALL)));
     assert!(world.largest_envelope <= (1 << 20) + 4096, "{} bytes", world.largest_envelope);
     assert_eq!(world.states_sent, 0);
 
     // An entry that is larger than that gets through alone.
     let command = world.propose_long(leader, 5 << 20).expect("led");
-    assert!(world.run_until(1_000, |world| world.acked.contains(&command) && level(world, &ALL)));
+    assert!(world.run_until(1_000, |world| world.acked.contains(&command) && caught_up(world, &ALL)));
     world.assert_survived(&ALL);
 }
 

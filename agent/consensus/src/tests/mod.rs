@@ -28,7 +28,7 @@ fn settled(world: &World) -> bool {
     world.leader().is_some_and(|id| world.servers[&id].engine.as_ref().is_some_and(|engine| engine.status().settled))
 }
 
-fn led(algorithm: Algorithm, seed: u64, voters: &[u64], spares: &[u64]) -> (World, u64) {
+fn cluster_with_leader(algorithm: Algorithm, seed: u64, voters: &[u64], spares: &[u64]) -> (World, u64) {
     let mut world = World::new(algorithm, seed, voters, spares);
     assert!(world.run_until(10_000, settled), "no leader");
     let leader = world.leader().unwrap();
@@ -36,7 +36,7 @@ fn led(algorithm: Algorithm, seed: u64, voters: &[u64], spares: &[u64]) -> (Worl
 }
 
 /// Every server in `ids` has applied as much as the leader.
-fn level(world: &World, ids: &[u64]) -> bool {
+fn caught_up(world: &World, ids: &[u64]) -> bool {
     let Some(leader) = world.leader() else { return false };
     ids.iter().all(|id| world.servers[id].applied == world.servers[&leader].applied)
 }
@@ -54,7 +54,7 @@ fn a_single_server_leads_at_once(algorithm: Algorithm) {
 }
 
 fn three_servers_survive_the_loss_of_their_leader(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 2, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 2, &[1, 2, 3], &[]);
     for _ in 0..10 {
         world.propose(leader).expect("led");
     }
@@ -65,43 +65,48 @@ fn three_servers_survive_the_loss_of_their_leader(algorithm: Algorithm) {
     let new = world.leader().unwrap();
     world.propose(new).expect("led");
     world.start(leader);
-    assert!(world.run_until(5_000, |world| level(world, &[1, 2, 3])));
+    assert!(world.run_until(5_000, |world| caught_up(world, &[1, 2, 3])));
     assert_eq!(world.acked.len(), 11);
     world.assert_survived(&[1, 2, 3]);
 }
 
 fn a_partitioned_leader_steps_down_and_answers_no_read(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 3, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 3, &[1, 2, 3], &[]);
     world.run(500);
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     world.partition(&[&[leader], &others]);
     world.run(20);
-    let ask = world.ask(leader);
+    let request_id = world.request_read_index(leader);
     let lost = world.propose(leader).expect("it does not know yet");
     assert!(world.run_until(5_000, |world| {
         !world.servers[&leader].engine.as_ref().unwrap().status().leading && settled(world)
     }));
-    assert!(world.servers[&leader].reads.iter().all(|(answered, _)| *answered != ask), "no read without a quorum");
+    assert!(
+        world.servers[&leader].reads.iter().all(|(answered, _)| *answered != request_id),
+        "no read without a quorum"
+    );
     assert!(matches!(world.engine(leader).read_index(u64::MAX), Err(Refused::NotLeader(None))));
     let new = world.leader().unwrap();
     let kept = world.propose(new).expect("led");
     world.run(200);
     let epoch = world.engine(new).status().epoch;
     world.cut.clear();
-    assert!(world.run_until(5_000, |world| level(world, &[1, 2, 3])));
+    assert!(world.run_until(5_000, |world| caught_up(world, &[1, 2, 3])));
     assert_eq!(world.engine(new).status().epoch, epoch, "the leader stays when the other comes back");
     assert!(world.acked.contains(&kept) && !world.acked.contains(&lost));
     world.assert_survived(&[1, 2, 3]);
 }
 
 fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 4, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 4, &[1, 2, 3], &[]);
     let follower = if leader == 1 { 2 } else { 1 };
     world.propose(leader).expect("led");
     world.run(200);
     for id in [leader, follower] {
-        let ask = world.ask(id);
-        assert!(world.run_until(500, |world| world.servers[&id].reads.iter().any(|(answered, _)| *answered == ask)));
+        let request_id = world.request_read_index(id);
+        assert!(
+            world.run_until(500, |world| world.servers[&id].reads.iter().any(|(answered, _)| *answered == request_id))
+        );
     }
     let status = world.engine(leader).status();
     assert!(world.servers.get_mut(&leader).unwrap().lease.until(&status).is_some(), "heartbeats renew the lease");
@@ -109,7 +114,7 @@ fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
 
 #[test]
 fn an_idle_raft_leader_sends_one_round_of_heartbeats_at_a_time() {
-    let (mut world, _) = led(Algorithm::Raft, 4, &[1, 2, 3], &[]);
+    let (mut world, _) = cluster_with_leader(Algorithm::Raft, 4, &[1, 2, 3], &[]);
     world.run(1000);
     world.envelopes_sent = 0;
     world.run(10_000);
@@ -117,7 +122,7 @@ fn an_idle_raft_leader_sends_one_round_of_heartbeats_at_a_time() {
 }
 
 fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 5, &[1, 2, 3], &[4, 5]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 5, &[1, 2, 3], &[4, 5]);
     for _ in 0..20 {
         world.propose(leader).expect("led");
     }
@@ -136,7 +141,7 @@ fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
         assert!(world.run_until(5_000, |world| done(world, voters, learners)), "{voters:?} {learners:?}");
     };
     change(&mut world, &[1, 2, 3], &[4]);
-    assert!(world.run_until(5_000, |world| level(world, &[4])), "an empty server gets the snapshot");
+    assert!(world.run_until(5_000, |world| caught_up(world, &[4])), "an empty server gets the snapshot");
     assert_eq!(world.servers[&4].state, world.servers[&leader].state);
     change(&mut world, &[1, 2, 3, 4], &[]);
     let gone = if leader == 1 { 2 } else { 1 };
@@ -146,12 +151,12 @@ fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
     assert_eq!(world.engine(leader).change(&members(&[], &[])), Err(Refused::Malformed));
     world.crash(gone);
     world.propose(leader).expect("led");
-    assert!(world.run_until(5_000, |world| level(world, &rest)));
+    assert!(world.run_until(5_000, |world| caught_up(world, &rest)));
     world.assert_survived(&rest);
 }
 
 fn leadership_is_handed_over_and_the_lease_ends(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 6, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 6, &[1, 2, 3], &[]);
     world.run(500);
     let to = if leader == 1 { 2 } else { 1 };
     assert_eq!(world.engine(leader).transfer(EngineId(9)), Err(Refused::Unsupported));
@@ -166,7 +171,7 @@ fn leadership_is_handed_over_and_the_lease_ends(algorithm: Algorithm) {
 
 fn a_leader_removes_itself_while_a_batch_is_being_written(algorithm: Algorithm) {
     for seed in 0..20 {
-        let (mut world, leader) = led(algorithm, 100 + seed, &[1, 2, 3], &[]);
+        let (mut world, leader) = cluster_with_leader(algorithm, 100 + seed, &[1, 2, 3], &[]);
         world.fsync_ms = 40;
         world.run(300);
         let rest: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -180,14 +185,14 @@ fn a_leader_removes_itself_while_a_batch_is_being_written(algorithm: Algorithm) 
         assert!(world.run_until(10_000, |world| world.leader().is_some_and(|id| rest.contains(&id)) && settled(world)));
         let new = world.leader().unwrap();
         assert_eq!(world.engine(new).status().members, members(&rest, &[]));
-        assert!(world.run_until(5_000, |world| level(world, &rest)));
+        assert!(world.run_until(5_000, |world| caught_up(world, &rest)));
         world.assert_survived(&rest);
     }
 }
 
 fn the_only_voter_left_waits_for_its_disk(algorithm: Algorithm) {
     for seed in 0..20 {
-        let (mut world, leader) = led(algorithm, 200 + seed, &[1, 2], &[]);
+        let (mut world, leader) = cluster_with_leader(algorithm, 200 + seed, &[1, 2], &[]);
         world.fsync_ms = 400;
         let rest = if leader == 1 { 2 } else { 1 };
         for _ in 0..200 {
@@ -203,7 +208,7 @@ fn the_only_voter_left_waits_for_its_disk(algorithm: Algorithm) {
 }
 
 fn a_laggard_gets_the_snapshot_and_survives_an_election_after_it(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 7, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 7, &[1, 2, 3], &[]);
     world.compact_at = 20;
     let behind = if leader == 1 { 2 } else { 1 };
     world.crash(behind);
@@ -212,18 +217,18 @@ fn a_laggard_gets_the_snapshot_and_survives_an_election_after_it(algorithm: Algo
         world.run(10);
     }
     world.start(behind);
-    assert!(world.run_until(10_000, |world| level(world, &[1, 2, 3])));
+    assert!(world.run_until(10_000, |world| caught_up(world, &[1, 2, 3])));
     world.engine(leader).transfer(EngineId(behind)).expect("led");
     assert!(world.run_until(5_000, |world| world.leader() == Some(behind) && settled(world)));
     world.crash(behind);
     world.start(behind);
-    assert!(world.run_until(10_000, |world| settled(world) && level(world, &[1, 2, 3])));
+    assert!(world.run_until(10_000, |world| settled(world) && caught_up(world, &[1, 2, 3])));
     world.assert_survived(&[1, 2, 3]);
 }
 
 fn a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(algorithm, 300 + seed, &[1, 2, 3], &[]);
+        let (mut world, leader) = cluster_with_leader(algorithm, 300 + seed, &[1, 2, 3], &[]);
         world.run(1_000);
         let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
         // One has not heard from the leader for almost an election timeout; the other has just restarted and knows no
@@ -242,7 +247,7 @@ fn a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given(algorithm: 
 }
 
 fn too_much_unagreed_is_refused(algorithm: Algorithm) {
-    let (mut world, leader) = led(algorithm, 9, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(algorithm, 9, &[1, 2, 3], &[]);
     world.partition(&[&[1], &[2], &[3]]);
     let command = bytes::Bytes::from(vec![7; 1 << 20]);
     let taken = (0..100).take_while(|_| world.engine(leader).propose(command.clone()).is_ok()).count();
@@ -252,7 +257,7 @@ fn too_much_unagreed_is_refused(algorithm: Algorithm) {
 }
 
 /// Twenty seconds of all kinds of faults, then none: all servers must catch up and have every acknowledged command.
-fn storm(algorithm: Algorithm, seed: u64) -> u64 {
+fn run_with_faults(algorithm: Algorithm, seed: u64) -> u64 {
     let mut world = World::new(algorithm, seed, &[1, 2, 3, 4, 5], &[6]);
     world.loss_percent = 5;
     world.repeat_percent = seed % 2 * 10;
@@ -296,7 +301,7 @@ fn storm(algorithm: Algorithm, seed: u64) -> u64 {
             _ => {}
         }
         if world.servers[&any].engine.is_some() {
-            world.ask(any);
+            world.request_read_index(any);
         }
     }
     world.cut.clear();
@@ -306,7 +311,7 @@ fn storm(algorithm: Algorithm, seed: u64) -> u64 {
         let Some(leader) = world.leader() else { return false };
         let status = world.servers[&leader].engine.as_ref().unwrap().status();
         let ids: Vec<u64> = status.members.all().map(|member| member.engine.0).collect();
-        settled(world) && !status.changing && level(world, &ids)
+        settled(world) && !status.changing && caught_up(world, &ids)
     };
     assert!(world.run_until(30_000, all), "seed {seed}: the cluster does not settle");
     let leader = world.leader().unwrap();
@@ -318,13 +323,13 @@ fn storm(algorithm: Algorithm, seed: u64) -> u64 {
 
 fn storms_leave_what_was_agreed_and_replay_alike(algorithm: Algorithm) {
     for seed in 0..20 {
-        assert_eq!(storm(algorithm, seed), storm(algorithm, seed), "seed {seed} replays");
+        assert_eq!(run_with_faults(algorithm, seed), run_with_faults(algorithm, seed), "seed {seed} replays");
     }
 }
 
 #[test]
 fn the_last_voter_waits_for_the_lease_of_a_removed_leader_after_a_restart_too() {
-    let (mut world, leader) = led(Algorithm::Raft, 6, &[1, 2], &[]);
+    let (mut world, leader) = cluster_with_leader(Algorithm::Raft, 6, &[1, 2], &[]);
     let last = 3 - leader;
     let wished = members(&[last], &[]);
     world.engine(leader).change(&wished).unwrap();

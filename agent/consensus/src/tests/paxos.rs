@@ -29,7 +29,7 @@ fn the_living_server_with_the_highest_priority_is_elected() {
 fn the_only_server_that_reaches_a_majority_is_elected_however_far_it_is_behind() {
     // What it lacks comes with the promises, in pieces before or after them, or as a state.
     for (count, length, compact_at) in [(10, 0, 5000), (1500, 0, 5000), (30, 100_000, 5000), (50, 0, 5)] {
-        let (mut world, leader) = led(Paxos, 520, &FIVE, &[]);
+        let (mut world, leader) = cluster_with_leader(Paxos, 520, &FIVE, &[]);
         world.compact_at = compact_at;
         let hub = leader % 5 + 1;
         world.partition(&[&[hub]]);
@@ -51,7 +51,7 @@ fn the_only_server_that_reaches_a_majority_is_elected_however_far_it_is_behind()
 
 #[test]
 fn the_leader_stays_while_the_voters_shrink_to_one_and_grow_again() {
-    let (mut world, leader) = led(Paxos, 540, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(Paxos, 540, &[1, 2, 3], &[]);
     let epoch = world.engine(leader).status().epoch;
     let other = leader % 3 + 1;
     for (voters, learners) in
@@ -60,11 +60,9 @@ fn the_leader_stays_while_the_voters_shrink_to_one_and_grow_again() {
         world.engine(leader).change(&members(voters, learners)).expect("led");
         world.run(500);
         let command = world.propose(leader).expect("the change is done");
-        assert!(
-            world.run_until(500, |world| world.acked.contains(&command)
-                && level(world, voters)
-                && level(world, learners))
-        );
+        assert!(world.run_until(500, |world| world.acked.contains(&command)
+            && caught_up(world, voters)
+            && caught_up(world, learners)));
         assert_eq!((world.leader(), world.engine(leader).status().epoch), (Some(leader), epoch));
     }
     world.assert_survived(&[1, 2, 3]);
@@ -72,7 +70,7 @@ fn the_leader_stays_while_the_voters_shrink_to_one_and_grow_again() {
 
 #[test]
 fn a_leader_whose_disk_hangs_makes_way_unless_the_others_hang_too() {
-    let (mut world, leader) = led(Paxos, 560, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(Paxos, 560, &[1, 2, 3], &[]);
     world.slow_disks.insert(leader, 60_000);
     world.propose(leader).expect("led");
     assert!(world.run_until(5_000, |world| world.leader() != Some(leader) && settled(world)));
@@ -86,7 +84,7 @@ fn a_leader_whose_disk_hangs_makes_way_unless_the_others_hang_too() {
 #[test]
 fn a_server_learns_new_members_from_a_peer_that_it_reaches() {
     for seed in 0..10 {
-        let (mut world, leader) = led(Paxos, 580 + seed, &[1, 2, 3], &[4]);
+        let (mut world, leader) = cluster_with_leader(Paxos, 580 + seed, &[1, 2, 3], &[4]);
         let away = leader % 3 + 1;
         world.crash(away);
         world.engine(leader).change(&members(&[1, 2, 3], &[4])).expect("led");
@@ -99,7 +97,7 @@ fn a_server_learns_new_members_from_a_peer_that_it_reaches() {
 
 #[test]
 fn a_slow_voter_that_was_away_takes_part_again_under_load() {
-    let (mut world, leader) = led(Paxos, 600, &[1, 2, 3], &[]);
+    let (mut world, leader) = cluster_with_leader(Paxos, 600, &[1, 2, 3], &[]);
     let away = leader % 3 + 1;
     world.slow_disks.insert(away, 15);
     world.crash(away);
@@ -118,7 +116,7 @@ fn a_slow_voter_that_was_away_takes_part_again_under_load() {
 }
 
 /// Leaders fall before their entries are decided, members change to any others, and old messages come back.
-fn turmoil(seed: u64) {
+fn run_with_reconfigurations(seed: u64) {
     let mut world = World::new(Paxos, seed, &[1, 2, 3], &[4, 5]);
     world.loss_percent = seed % 3 * 4;
     world.repeat_percent = 10;
@@ -150,7 +148,7 @@ fn turmoil(seed: u64) {
             (10..=15, _) => world.cut.extend([(any, other)]),
             (16..=17, _) => world.cut.clear(),
             (18..=25, _) => FIVE.into_iter().for_each(|id| world.start(id)),
-            _ if world.servers[&any].engine.is_some() => drop(world.ask(any)),
+            _ if world.servers[&any].engine.is_some() => drop(world.request_read_index(any)),
             _ => {}
         }
     }
@@ -158,7 +156,7 @@ fn turmoil(seed: u64) {
     world.loss_percent = 0;
     FIVE.into_iter().for_each(|id| world.start(id));
     world.run(3_000);
-    assert!(world.run_until(10_000, |world| settled(world) && level(world, &FIVE)), "seed {seed}: no calm");
+    assert!(world.run_until(10_000, |world| settled(world) && caught_up(world, &FIVE)), "seed {seed}: no calm");
     world.assert_survived(&FIVE);
     assert!(!world.acked.is_empty(), "seed {seed}");
 }

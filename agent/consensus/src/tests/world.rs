@@ -61,9 +61,9 @@ pub(super) struct Server {
     pub(super) state: State,
     pub(super) applied: u64,
     pub(super) lease: Lease,
-    next_ask: u64,
+    next_request_id: u64,
     /// The newest acknowledged index when each read-index request was sent.
-    asks: BTreeMap<u64, u64>,
+    pending_reads: BTreeMap<u64, u64>,
     pub(super) reads: Vec<(u64, u64)>,
 }
 
@@ -165,8 +165,8 @@ impl World {
                     state: State::new(),
                     applied: 0,
                     lease: Lease::new(Duration::from_millis(TICK), 1),
-                    next_ask: 0,
-                    asks: BTreeMap::new(),
+                    next_request_id: 0,
+                    pending_reads: BTreeMap::new(),
                     reads: Vec::new(),
                 },
             );
@@ -276,19 +276,19 @@ impl World {
     }
 
     /// Asks for a read index; the answer, if any, is checked to be fresh.
-    pub(super) fn ask(&mut self, id: u64) -> u64 {
+    pub(super) fn request_read_index(&mut self, id: u64) -> u64 {
         let newest =
             self.agreed.iter().rev().find(|(_, command)| self.acked.contains(*command)).map_or(0, |(at, _)| *at);
         let server = self.servers.get_mut(&id).unwrap();
-        server.next_ask += 1;
-        let ask = server.life * 1_000_000 + server.next_ask;
+        server.next_request_id += 1;
+        let request_id = server.life * 1_000_000 + server.next_request_id;
         let engine = server.engine.as_mut().expect("running");
-        server.lease.asked(ask, &engine.status(), Instant(self.now * 1_000_000));
-        if engine.read_index(ask).is_ok() {
-            server.asks.insert(ask, newest);
+        server.lease.asked(request_id, &engine.status(), Instant(self.now * 1_000_000));
+        if engine.read_index(request_id).is_ok() {
+            server.pending_reads.insert(request_id, newest);
         }
         self.pump(id);
-        ask
+        request_id
     }
 
     pub(super) fn run(&mut self, span_ms: u64) {
@@ -326,7 +326,7 @@ impl World {
                 self.pump(id);
                 let status = self.engine(id).status();
                 if status.leading && (self.now / TICK).is_multiple_of(2) {
-                    self.ask(id);
+                    self.request_read_index(id);
                 }
             }
             Event::Envelope { from, to, envelope, state } => self.deliver(from, to, envelope, state),
@@ -424,8 +424,8 @@ impl World {
             let due = server.disk_free_at;
             let life = server.life;
             self.at(due, Event::Stored { server: id, life, batch: ready.batch });
-            for (ask, index) in ready.reads {
-                self.answer(id, ask, index);
+            for (request_id, index) in ready.reads {
+                self.on_read_index(id, request_id, index);
             }
             for committed in ready.apply {
                 self.apply(id, committed);
@@ -441,14 +441,14 @@ impl World {
         }
     }
 
-    fn answer(&mut self, id: u64, ask: u64, index: Index) {
+    fn on_read_index(&mut self, id: u64, request_id: u64, index: Index) {
         let server = self.servers.get_mut(&id).unwrap();
         let status = server.engine.as_ref().expect("running").status();
-        server.lease.answered(ask, &status);
-        if let Some(newest) = server.asks.remove(&ask) {
+        server.lease.answered(request_id, &status);
+        if let Some(newest) = server.pending_reads.remove(&request_id) {
             assert!(index.0 >= newest, "read index {index} misses what was acknowledged at {newest}");
         }
-        server.reads.push((ask, index.0));
+        server.reads.push((request_id, index.0));
     }
 
     fn apply(&mut self, id: u64, committed: Committed) {

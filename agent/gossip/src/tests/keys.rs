@@ -24,18 +24,18 @@ fn two_changes_at_the_same_time_leave_all_members_with_one_key() {
         let now = world.now;
         world.with(address(2), |gossip| gossip.rekey(now, 91, KeyringOperation::List));
         world.run(5);
-        let told = |n: u16, wanted: u64| {
+        let responses = |n: u16, wanted: u64| {
             let mut all = world.reports(n).into_iter();
             all.find_map(|output| match output {
                 Output::Keys { ticket, told, .. } if *ticket == wanted => Some(told.clone()),
                 _ => None,
             })
         };
-        let listed = told(2, 91).expect("an answer");
+        let listed = responses(2, 91).expect("an answer");
         let first: BTreeSet<Vec<u8>> =
             listed.iter().map(|one| one.keys.as_ref().expect("its keys")[0].reveal().to_vec()).collect();
         assert_eq!((listed.len(), first.len()), (5, 1), "seed {seed}: {listed:?}");
-        let failed = |n: u16| told(n, 90).expect("an answer").iter().any(|one| one.keys.is_err());
+        let failed = |n: u16| responses(n, 90).expect("an answer").iter().any(|one| one.keys.is_err());
         assert!(failed(1) || failed(4), "seed {seed}: both changes were carried out");
     }
 }

@@ -62,11 +62,11 @@ fn joined(count: u32) -> (Gossip, Cost) {
     let mut gossip =
         Gossip::new(config, test_identity(0), "new".into(), BTreeMap::new(), Rng::new(1), NOW).expect("no key");
     gossip.join(NOW, vec![test_identity(1).address], 1);
-    let asked = gossip.outputs().into_iter().find_map(|output| match output {
+    let request = gossip.outputs().into_iter().find_map(|output| match output {
         Output::Dial { dial, body, .. } => Some((dial, body)),
         _ => None,
     });
-    let (dial, body) = asked.expect("a join dials");
+    let (dial, body) = request.expect("a join dials");
     let payload = gossip.seal.open(Kind::Request, &body).expect("our own request");
     let number = wire::read::<Numbered<Request>>(&payload).expect("our own request").number;
     let state = PushPull {

@@ -328,7 +328,7 @@ proptest::proptest! {
     /// Nothing from outside panics: noise, truncated packets, and packets with a byte turned.
     #[test]
     fn noise_is_survived(noise in proptest::collection::vec(proptest::num::u8::ANY, 0..200), at in 0_usize..2000, turn in 1_u8..) {
-        thread_local!(static SEEN: Vec<(bool, bytes::Bytes)> = seen());
+        thread_local!(static SEEN: Vec<(bool, bytes::Bytes)> = recorded_traffic());
         let mut world = World::cluster(17, 3);
         let now = world.now;
         let from = address(2);
@@ -350,7 +350,7 @@ proptest::proptest! {
 }
 
 /// Real packets and requests of a cluster in which something happens.
-fn seen() -> Vec<(bool, bytes::Bytes)> {
+fn recorded_traffic() -> Vec<(bool, bytes::Bytes)> {
     let mut world = World::new(17);
     world.record = Some(Vec::new());
     world.grow(3);
@@ -362,23 +362,24 @@ fn seen() -> Vec<(bool, bytes::Bytes)> {
     world.record.take().expect("as set")
 }
 
-fn announcement(name: &str) -> EventRequest {
+fn event_request(name: &str) -> EventRequest {
     EventRequest { name: name.to_owned(), payload: vec![7; 200], ..EventRequest::default() }
 }
 
 /// The names of the events that this member has heard, in order.
-fn heard(world: &World, n: u16) -> Vec<String> {
-    let told = world.processes[&address(n)].told.iter();
-    told.filter_map(|(_, output)| match output {
-        Output::Heard(event) => Some(event.announcement.name.clone()),
-        _ => None,
-    })
-    .collect()
+fn received_events(world: &World, n: u16) -> Vec<String> {
+    let outputs = world.processes[&address(n)].outputs.iter();
+    outputs
+        .filter_map(|(_, output)| match output {
+            Output::Heard(event) => Some(event.announcement.name.clone()),
+            _ => None,
+        })
+        .collect()
 }
 
 fn fire(world: &mut World, n: u16, name: &str) {
     let now = world.now;
-    world.with(address(n), |gossip| gossip.fire(now, announcement(name)).expect("a sound event"));
+    world.with(address(n), |gossip| gossip.fire(now, event_request(name)).expect("a sound event"));
 }
 
 #[test]
@@ -392,18 +393,18 @@ fn an_event_reaches_everybody_once_whatever_is_lost() {
             world.run_ms(100);
         }
         world.run(5);
-        let soon: usize = (1..=7).map(|n| heard(&world, n).len()).sum();
+        let soon: usize = (1..=7).map(|n| received_events(&world, n).len()).sum();
         assert!(soon >= 54, "seed {seed}: {soon} of 56 within seconds");
         world.run(120);
         let expected: Vec<String> = (0..8).map(|number| format!("e{number}")).collect();
         for n in 1..=7 {
-            let mut events = heard(&world, n);
+            let mut events = received_events(&world, n);
             events.sort_unstable();
             assert_eq!(events, expected, "seed {seed}: as {n} heard them");
         }
         world.loss = 0;
         world.run(120);
-        assert!((1..=7).all(|n| heard(&world, n).len() == 8), "push/pull repeats nothing");
+        assert!((1..=7).all(|n| received_events(&world, n).len() == 8), "push/pull repeats nothing");
     }
 }
 
@@ -420,12 +421,15 @@ fn events_cross_a_partition_once_it_heals() {
     fire(&mut world, 1, "few");
     fire(&mut world, 5, "many");
     world.run(10);
-    assert_eq!((heard(&world, 2), heard(&world, 3)), (vec!["few".to_owned()], vec!["many".to_owned()]));
+    assert_eq!(
+        (received_events(&world, 2), received_events(&world, 3)),
+        (vec!["few".to_owned()], vec!["many".to_owned()])
+    );
     world.cuts.clear();
     world.run(120);
     world.assert_alive(&[1, 2, 3, 4, 5, 6]);
     for n in 1..=6 {
-        let mut events = heard(&world, n);
+        let mut events = received_events(&world, n);
         events.sort_unstable();
         assert_eq!(events, ["few", "many"], "as {n} heard them");
     }
@@ -443,12 +447,12 @@ fn who_joins_hears_nothing_of_before_and_everything_after() {
     world.run(3);
     fire(&mut world, 4, "own");
     world.run(3);
-    assert_eq!(heard(&world, 4), ["after", "own"]);
-    assert_eq!(heard(&world, 1), ["before", "after", "own"]);
+    assert_eq!(received_events(&world, 4), ["after", "own"]);
+    assert_eq!(received_events(&world, 1), ["before", "after", "own"]);
     // An agent on its own also receives its own events.
     world.start(9);
     fire(&mut world, 9, "alone");
-    assert_eq!(heard(&world, 9), ["alone"]);
+    assert_eq!(received_events(&world, 9), ["alone"]);
 }
 
 #[test]
@@ -459,18 +463,18 @@ fn what_is_too_large_too_much_or_makes_no_sense_is_not_fired() {
         let fired = world.with(address(1), |gossip| gossip.fire(now, announcement));
         assert_eq!(fired.expect_err("a refusal"), expected);
     };
-    check(announcement(""), FireError::NoName);
+    check(event_request(""), FireError::NoName);
     check(EventRequest { tag_filter: "v1".to_owned(), ..announcement("a") }, FireError::TagWithoutService);
     check(EventRequest { payload: vec![0; 600], ..announcement("a") }, FireError::TooLarge { size: 627 });
     let unclosed = EventRequest { node_filter: "(".to_owned(), ..announcement("a") };
     let refused = world.with(address(1), |gossip| gossip.fire(now, unclosed)).expect_err("a refusal");
     assert!(refused.to_string().starts_with("Invalid node filter: "), "{refused}");
-    let fired = (0..100).filter(|_| world.with(address(1), |gossip| gossip.fire(now, announcement("a"))).is_ok());
+    let fired = (0..100).filter(|_| world.with(address(1), |gossip| gossip.fire(now, event_request("a"))).is_ok());
     assert_eq!(fired.count(), 64);
     world.run(1);
     fire(&mut world, 1, "a second later");
     world.run(2);
-    assert_eq!(heard(&world, 2).len(), 65);
+    assert_eq!(received_events(&world, 2).len(), 65);
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) struct Process {
     pub(super) gossip: Gossip,
     number: u64,
     /// Outputs for the host, and when they came.
-    pub(super) told: Vec<(Instant, Output)>,
+    pub(super) outputs: Vec<(Instant, Output)>,
 }
 
 pub(super) struct World {
@@ -119,7 +119,7 @@ impl World {
         let me = Identity { id, counter: self.now.0 / 1_000_000, address };
         let tags = BTreeMap::from([("role".to_owned(), "node".to_owned()), ("build".to_owned(), "x".repeat(120))]);
         let gossip = Gossip::new(config, me, name.into(), tags, self.rng.split(), self.now).expect("a good key");
-        self.processes.insert(address, Process { gossip, number: self.started, told: Vec::new() });
+        self.processes.insert(address, Process { gossip, number: self.started, outputs: Vec::new() });
     }
 
     pub(super) fn kill(&mut self, n: u16) {
@@ -172,7 +172,7 @@ impl World {
                         Arrival::Request { to, from: at, process: number, dial, body }
                     });
                 }
-                output => self.processes.get_mut(&at).expect("as above").told.push((self.now, output)),
+                output => self.processes.get_mut(&at).expect("as above").outputs.push((self.now, output)),
             }
         }
     }
@@ -212,8 +212,8 @@ impl World {
                 self.deliver(Arrival::Response { to: from, process, dial, result });
             }
             Arrival::Response { to, process, dial, result } => {
-                if let Some(asker) = self.processes.get_mut(&to).filter(|asker| asker.number == process) {
-                    asker.gossip.answered(now, dial, result);
+                if let Some(dialer) = self.processes.get_mut(&to).filter(|dialer| dialer.number == process) {
+                    dialer.gossip.answered(now, dial, result);
                     self.route_outputs(to);
                 }
             }
@@ -252,7 +252,7 @@ impl World {
     }
 
     pub(super) fn events(&self, of: u16) -> impl Iterator<Item = (Instant, &MemberEvent)> {
-        self.processes[&address(of)].told.iter().filter_map(|(at, output)| match output {
+        self.processes[&address(of)].outputs.iter().filter_map(|(at, output)| match output {
             Output::Event(event) => Some((*at, event)),
             _ => None,
         })
@@ -263,13 +263,13 @@ impl World {
     }
 
     pub(super) fn reports_at(&self, at: SocketAddr) -> Vec<&Output> {
-        let told = self.processes[&at].told.iter().map(|(_, output)| output);
-        told.filter(|output| !matches!(output, Output::Changed | Output::Event(_) | Output::Heard(_))).collect()
+        let outputs = self.processes[&at].outputs.iter().map(|(_, output)| output);
+        outputs.filter(|output| !matches!(output, Output::Changed | Output::Event(_) | Output::Heard(_))).collect()
     }
 
     pub(super) fn forget_events(&mut self) {
         for process in self.processes.values_mut() {
-            process.told.clear();
+            process.outputs.clear();
         }
     }
 
@@ -277,7 +277,7 @@ impl World {
     pub(super) fn failures(&self) -> Vec<(Instant, SocketAddr, String)> {
         let mut failures = Vec::new();
         for (at, process) in &self.processes {
-            for (when, output) in &process.told {
+            for (when, output) in &process.outputs {
                 if let Output::Event(MemberEvent::Failed(member)) = output {
                     failures.push((*when, *at, member.name.to_string()));
                 }

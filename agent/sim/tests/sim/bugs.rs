@@ -4,16 +4,16 @@
 
 use crate::damage;
 use crate::plain;
-use crate::provoke::{self, Ran, Violation};
+use crate::provoke::{self, ScenarioResult, Violation};
 use crate::replay;
 use lictor_consensus::Algorithm;
 use lictor_sim::{Bug, World, violated_invariants};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-type Situation = fn(u64, Option<Bug>) -> Ran;
+type Situation = fn(u64, Option<Bug>) -> ScenarioResult;
 /// Invariants that situations need not fulfil: they may have too few writes, or too many on one key for the checker of
 /// linearizability.
-const OF_STORMS: [&str; 2] = ["progress", "linearizable"];
+const RANDOM_RUNS_ONLY: [&str; 2] = ["progress", "linearizable"];
 
 type Holds = fn(&World) -> Result<(), String>;
 
@@ -60,8 +60,8 @@ struct Outcome {
 
 fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
     match catch_unwind(AssertUnwindSafe(|| situation(seed, bug))) {
-        Ok(Ran { sim, violated }) => {
-            let general = violated_invariants(&sim).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
+        Ok(ScenarioResult { sim, violated }) => {
+            let general = violated_invariants(&sim).into_iter().filter(|(name, _)| !RANDOM_RUNS_ONLY.contains(name));
             let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&sim.world).err()?)));
             let violations = violated.into_iter().chain(general).chain(plain).collect();
             Outcome { trace: sim.world.trace.hash(), violations, plan: sim.plan }

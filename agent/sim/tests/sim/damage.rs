@@ -3,7 +3,7 @@
 use crate::cluster::{first_acked, settled, value};
 use crate::conditions::conditions;
 use crate::leave::recover;
-use crate::provoke::Ran;
+use crate::provoke::ScenarioResult;
 use crate::replay;
 use lictor_sim::{Bug, ByteDisk, MS, Observation, OpResult, SECOND, Setup, Simulation, World};
 
@@ -77,9 +77,9 @@ fn without_the_write(seed: u64, bug: Option<Bug>, is_rolled_back: bool) -> Scena
     scenario
 }
 
-pub(crate) fn damaged_voter(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn damaged_voter(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let Scenario { world, .. } = without_the_write(seed, bug, false);
-    Ran {
+    ScenarioResult {
         sim: Simulation::over(seed, world, vec!["the end of one log is damaged".to_owned()], 60 * SECOND),
         violated: None,
     }
@@ -95,14 +95,14 @@ fn is_outvoted(world: &mut World, node: usize) -> bool {
     )
 }
 
-pub(crate) fn older_copy(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn older_copy(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let Scenario { mut world, leader, .. } = without_the_write(seed, bug, true);
     let has_stopped = is_outvoted(&mut world, leader);
     world.run(10 * SECOND);
     let found = conditions(&mut world, CLIENT);
     let is_reported = has_stopped && found.iter().filter(|one| one.ends_with("/replica-diverged")).count() == 2;
     let violated = (!is_reported).then(|| ("reported", format!("stopped: {has_stopped}, conditions: {found:?}")));
-    Ran { sim: Simulation::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
+    ScenarioResult { sim: Simulation::over(seed, world, vec!["one server is an older copy".to_owned()], 0), violated }
 }
 
 #[test]

@@ -36,8 +36,8 @@ fn acknowledged_writes_survive_a_crash_of_all_servers() {
                 })
                 .collect();
             assert!(!acked.is_empty());
-            for (key, kept) in acked {
-                assert_eq!(value(&mut world, 1, &key), Some(kept), "{key}");
+            for (key, expected) in acked {
+                assert_eq!(value(&mut world, 1, &key), Some(expected), "{key}");
             }
         }
         assert!(world.nodes.iter().all(|node| has_segments(&node.disk)), "every server has migrated");

@@ -53,7 +53,7 @@ fn equal_seeds_have_equal_traces() {
         let first = replay::trace(seed);
         let world = Plan::of(replay::algorithm(), seed).run().world;
         assert_eq!(first, (world.trace.hash(), world.trace.events), "{}", replay::command(seed, "equal_seeds"));
-        assert!(first.1 > 10_000, "a storm in which {} things happen is none", first.1);
+        assert!(first.1 > 10_000, "only {} events in the simulation run", first.1);
     }
 }
 
@@ -63,12 +63,12 @@ fn the_fixed_set_holds_large_storms_and_every_fault() {
     if std::env::var("LICTOR_SEED").is_ok() || std::env::var("LICTOR_SEEDS").is_ok() {
         return;
     }
-    let large = replay::seeds(replay::STORMS)
+    let large = replay::seeds(replay::DEFAULT_RUNS)
         .into_iter()
         .map(|seed| Plan::of(replay::algorithm(), seed))
         .any(|plan| plan.servers >= 5 && plan.clients >= 20);
-    assert!(large, "no storm has 5 servers and 20 client agents");
+    assert!(large, "no simulation run has 5 servers and 20 client agents");
     let struck = replay::faults();
     let missing: Vec<&str> = lictor_sim::fault_names().filter(|name| !struck.contains(*name)).collect();
-    assert!(missing.is_empty(), "no storm of the fixed set has any of {missing:?}");
+    assert!(missing.is_empty(), "no simulation run of the fixed set has any of {missing:?}");
 }

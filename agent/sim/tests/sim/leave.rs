@@ -27,7 +27,7 @@ fn text(reply: &Reply) -> String {
     String::from_utf8_lossy(&reply.body).into_owned()
 }
 
-fn ask(world: &mut World, node: usize, method: Method, target: &str) -> Reply {
+fn request(world: &mut World, node: usize, method: Method, target: &str) -> Reply {
     world.answer(node, method, target, "", 20 * SECOND).expect("an answer")
 }
 
@@ -78,10 +78,10 @@ fn leadership_goes_where_it_is_sent_and_a_dead_server_is_removed() {
         let leader = world.leader().expect("it leads");
         let heir = (0..3).find(|at| *at != leader).expect("three servers");
         let target = format!("/v1/operator/raft/transfer-leader?id={}", world.nodes[heir].id);
-        let reply = ask(&mut world, 3, Method::Post, &target);
+        let reply = request(&mut world, 3, Method::Post, &target);
         assert_eq!((reply.status, text(&reply)), (200, r#"{"Success":true}"#.to_owned()));
         assert!(world.run_until(5 * SECOND, |world| world.leader() == Some(heir)), "seed {seed}");
-        let nobody = ask(
+        let nobody = request(
             &mut world,
             3,
             Method::Post,
@@ -93,12 +93,12 @@ fn leadership_goes_where_it_is_sent_and_a_dead_server_is_removed() {
         world.crash(dead, true);
         world.run(10 * SECOND);
         let target = format!("/v1/operator/raft/peer?id={}", world.nodes[dead].id);
-        let reply = ask(&mut world, 3, Method::Delete, &target);
+        let reply = request(&mut world, 3, Method::Delete, &target);
         assert_eq!(reply.status, 200, "seed {seed}: {}", text(&reply));
         assert_eq!(voters(&world), 2);
         world.crash(leader, true);
         world.start(leader);
-        let reply = ask(&mut world, 3, Method::Delete, "/v1/operator/raft/peer?address=10.9.9.9:8300");
+        let reply = request(&mut world, 3, Method::Delete, "/v1/operator/raft/peer?address=10.9.9.9:8300");
         assert_eq!(text(&reply), "address \"10.9.9.9:8300\" was not found in the Raft configuration");
     });
 }
@@ -112,7 +112,7 @@ fn without_whom_there_is_no_quorum_is_not_removed() {
     world.crash(others[0], true);
     world.run(10 * SECOND);
     let target = format!("/v1/operator/raft/peer?id={}", world.nodes[others[1]].id);
-    let reply = ask(&mut world, leader, Method::Delete, &target);
+    let reply = request(&mut world, leader, Method::Delete, &target);
     assert_eq!(reply.status, 500);
     assert!(text(&reply).contains("only 1 of 2 voters would be alive"), "{}", text(&reply));
     assert_eq!(voters(&world), 3);
@@ -120,13 +120,13 @@ fn without_whom_there_is_no_quorum_is_not_removed() {
 
 /// Shows what a recovery would do, and confirms it.
 pub(crate) fn recover(world: &mut World, at: usize) -> Reply {
-    let shown = ask(world, at, Method::Get, "/v1/operator/raft/recover");
+    let shown = request(world, at, Method::Get, "/v1/operator/raft/recover");
     if shown.status != 200 {
         return shown;
     }
     let shown: serde_json::Value = serde_json::from_slice(&shown.body).expect("JSON");
     let code = shown["Confirm"].as_str().expect("a code").to_owned();
-    ask(world, at, Method::Put, &format!("/v1/operator/raft/recover?confirm={code}"))
+    request(world, at, Method::Put, &format!("/v1/operator/raft/recover?confirm={code}"))
 }
 
 #[test]
@@ -138,14 +138,14 @@ fn the_last_survivor_goes_on_and_those_given_up_do_no_harm() {
             world.put(3, &format!("k{n}"), "kept");
         }
         world.run(2 * SECOND);
-        let refused = ask(&mut world, survivor, Method::Get, "/v1/operator/raft/recover");
+        let refused = request(&mut world, survivor, Method::Get, "/v1/operator/raft/recover");
         assert_eq!((refused.status, text(&refused).contains("has a leader")), (409, true), "{}", text(&refused));
         let lost: Vec<usize> = (0..3).filter(|at| *at != survivor).collect();
         for at in &lost {
             world.crash(*at, true);
         }
         world.run(20 * SECOND);
-        let wrong = ask(&mut world, survivor, Method::Put, "/v1/operator/raft/recover?confirm=00000000");
+        let wrong = request(&mut world, survivor, Method::Put, "/v1/operator/raft/recover?confirm=00000000");
         assert_eq!(wrong.status, 409, "{}", text(&wrong));
         let reply = recover(&mut world, survivor);
         assert_eq!(reply.status, 200, "seed {seed}: {}", text(&reply));
@@ -195,15 +195,15 @@ fn the_staler_survivor_refuses_and_the_fresher_recovers() {
         }
         world.net.heal();
         // Both must have noticed the losses. The tags of a server that was cut off spread with the next full exchange.
-        let told = |world: &mut World| {
+        let has_noticed = |world: &mut World| {
             (0..12).any(|_| {
                 world.run(5 * SECOND);
-                let mut prospect = |at| text(&ask(world, at, Method::Get, "/v1/operator/raft/recover"));
+                let mut prospect = |at| text(&request(world, at, Method::Get, "/v1/operator/raft/recover"));
                 let both = prospect(fresh) + &prospect(stale);
                 !both.contains("has not told yet") && !both.contains("which is a majority")
             })
         };
-        assert!(told(&mut world), "seed {seed}");
+        assert!(has_noticed(&mut world), "seed {seed}");
         let refused = recover(&mut world, stale);
         assert_eq!(refused.status, 409, "seed {seed}: {}", text(&refused));
         assert!(text(&refused).contains(&format!("{} (", world.nodes[fresh].name)), "{}", text(&refused));
@@ -243,7 +243,7 @@ fn envelopes_of_the_old_cluster_do_not_disturb_a_recovery_that_the_disk_delays()
             members.iter().any(|member| member.id == world.nodes[other].id && member.tags.contains_key("log_end"))
         };
         assert!(world.run_until(120 * SECOND, knows_both), "seed {seed}");
-        let shown = ask(&mut world, first, Method::Get, "/v1/operator/raft/recover");
+        let shown = request(&mut world, first, Method::Get, "/v1/operator/raft/recover");
         let shown: serde_json::Value = serde_json::from_slice(&shown.body).expect("a prospect");
         let code = shown["Confirm"].as_str().expect("a code");
         world.nodes[first].disk.fill(true);
@@ -329,9 +329,9 @@ fn a_learner_notices_that_its_leader_is_gone() {
         world.crash(leader, true);
         world.crash((leader + 1) % 3, true);
         world.run(20 * SECOND);
-        let refusal = text(&ask(&mut world, learner, Method::Get, "/v1/operator/raft/recover"));
+        let refusal = text(&request(&mut world, learner, Method::Get, "/v1/operator/raft/recover"));
         assert!(refusal.contains("this server is no voter"), "seed {seed}: {refusal}");
-        let shown = text(&ask(&mut world, (leader + 2) % 3, Method::Get, "/v1/operator/raft/recover"));
+        let shown = text(&request(&mut world, (leader + 2) % 3, Method::Get, "/v1/operator/raft/recover"));
         let address = world.nodes[learner].gossip_address().ip();
         assert!(shown.contains(&format!("({address})")), "seed {seed}: {shown}");
     });

@@ -50,18 +50,26 @@ fn an_exact_ttl_is_kept_to_a_tenth() {
         let setup = Setup { session_ttl_exact: exact, drift: 0, ..Setup::new(replay::algorithm(), 7, 3, 1) };
         let mut world = settled(setup);
         let body = r#"{"TTL":"10s","NodeChecks":[]}"#;
-        let asked = world.now;
-        let kept = opened(&mut world, 3, body);
-        let ended = gone(&mut world, kept, 60 * SECOND).expect("it ends");
-        assert!((least..most).contains(&(ended - asked)), "exact: {exact}: after {} ms", (ended - asked) / MS);
+        let requested_at = world.now;
+        let session = opened(&mut world, 3, body);
+        let ended = gone(&mut world, session, 60 * SECOND).expect("it ends");
+        assert!(
+            (least..most).contains(&(ended - requested_at)),
+            "exact: {exact}: after {} ms",
+            (ended - requested_at) / MS
+        );
         // The TTL starts again with each renewal.
         let renewed = opened(&mut world, 3, body);
         world.run(7 * SECOND);
-        let asked = world.now;
+        let requested_at = world.now;
         let number = world.renew(3, renewed);
         assert_eq!(end(&mut world, number), OpResult::Acked(true));
         let ended = gone(&mut world, renewed, 60 * SECOND).expect("it ends");
-        assert!((least..most).contains(&(ended - asked)), "exact: {exact}: renewed, after {} ms", (ended - asked) / MS);
+        assert!(
+            (least..most).contains(&(ended - requested_at)),
+            "exact: {exact}: renewed, after {} ms",
+            (ended - requested_at) / MS
+        );
         let number = world.renew(3, renewed);
         assert_eq!(end(&mut world, number), OpResult::Acked(false), "what has ended is not renewed");
     }

@@ -11,18 +11,18 @@ use lictor_gossip::MemberStatus;
 use lictor_sim::{Bug, MS, OpResult, ReadMode, SECOND, Setup, Simulation, World};
 
 /// Duration of the recovery phase after a situation.
-const CALM: u64 = 40 * SECOND;
+const RECOVERY_TIME: u64 = 40 * SECOND;
 
 /// A violation found during the situation.
 pub(crate) type Violation = (&'static str, String);
 
 /// A finished situation.
-pub(crate) struct Ran {
+pub(crate) struct ScenarioResult {
     pub(crate) sim: Simulation,
     pub(crate) violated: Option<Violation>,
 }
 
-struct Scene {
+struct Scenario {
     seed: u64,
     world: World,
     rng: Rng,
@@ -30,7 +30,7 @@ struct Scene {
     violated: Option<Violation>,
 }
 
-impl Scene {
+impl Scenario {
     fn new(setup: Setup) -> Self {
         let seed = setup.seed;
         let mut world = settled(setup);
@@ -65,8 +65,11 @@ impl Scene {
         }
     }
 
-    fn over(self) -> Ran {
-        Ran { sim: Simulation::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
+    fn finish(self) -> ScenarioResult {
+        ScenarioResult {
+            sim: Simulation::over(self.seed, self.world, self.plan, RECOVERY_TIME),
+            violated: self.violated,
+        }
     }
 }
 
@@ -76,34 +79,34 @@ fn setup(seed: u64, servers: usize, clients: usize, bug: Option<Bug>) -> Setup {
 
 /// One-way partitions and short power failures among three or five servers, which change faster than an election takes,
 /// while clients read and write everywhere.
-pub(crate) fn restless_elections(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn restless_elections(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let servers = if seed.is_multiple_of(2) { 5 } else { 3 };
-    let mut scene = Scene::new(setup(seed, servers, 0, bug));
+    let mut scenario = Scenario::new(setup(seed, servers, 0, bug));
     for _ in 0..160 {
-        let from = scene.below(servers);
-        let to = scene.below(servers);
-        match scene.rng.below(4) {
+        let from = scenario.below(servers);
+        let to = scenario.below(servers);
+        match scenario.rng.below(4) {
             0 => {
-                let at = scene.below(servers);
-                scene.note(format!("server {at} loses power for a moment"));
-                scene.world.crash(at, true);
-                scene.world.start_later(at, MS);
+                let at = scenario.below(servers);
+                scenario.note(format!("server {at} loses power for a moment"));
+                scenario.world.crash(at, true);
+                scenario.world.start_later(at, MS);
             }
-            1 => scene.world.net.cut.clear(),
+            1 => scenario.world.net.cut.clear(),
             _ => {
-                scene.note(format!("nothing gets from {from} to {to}"));
-                scene.world.net.cut.insert((from, to));
+                scenario.note(format!("nothing gets from {from} to {to}"));
+                scenario.world.net.cut.insert((from, to));
             }
         }
         for node in 0..servers {
-            let mode = if scene.rng.below(3) == 0 { ReadMode::Consistent } else { ReadMode::Default };
-            scene.world.get(node, "key-0", mode);
+            let mode = if scenario.rng.below(3) == 0 { ReadMode::Consistent } else { ReadMode::Default };
+            scenario.world.get(node, "key-0", mode);
         }
-        scene.write(from);
-        let pause = 20 * MS + scene.rng.below(250 * MS);
-        scene.world.run(pause);
+        scenario.write(from);
+        let pause = 20 * MS + scenario.rng.below(250 * MS);
+        scenario.world.run(pause);
     }
-    scene.over()
+    scenario.finish()
 }
 
 fn status(world: &World, at: usize) -> Status {
@@ -118,107 +121,107 @@ fn elected(world: &World, old: usize) -> Option<usize> {
 
 /// The leader is cut off and another server is elected. At that moment the server that voted for it loses power, and
 /// the new leader is cut off too. The old one must not go on as if nothing had happened.
-pub(crate) fn power_cut_after_a_vote(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+pub(crate) fn power_cut_after_a_vote(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
     for _ in 0..4 {
-        let Some(old) = scene.world.leader() else { break };
+        let Some(old) = scenario.world.leader() else { break };
         let others: Vec<usize> = (0..3).filter(|at| *at != old).collect();
-        scene.note(format!("leader {old} is cut off"));
-        scene.world.net.partition(&[&[old], &others]);
-        let end = scene.world.now + 5 * SECOND;
-        while elected(&scene.world, old).is_none() && scene.world.now < end {
-            scene.world.run(MS / 10);
+        scenario.note(format!("leader {old} is cut off"));
+        scenario.world.net.partition(&[&[old], &others]);
+        let end = scenario.world.now + 5 * SECOND;
+        while elected(&scenario.world, old).is_none() && scenario.world.now < end {
+            scenario.world.run(MS / 10);
         }
-        let Some(new) = elected(&scene.world, old) else { break };
+        let Some(new) = elected(&scenario.world, old) else { break };
         let voter = 3 - old - new;
-        scene.note(format!("server {new} is elected and cut off; server {voter} loses power for a moment"));
-        scene.world.net.cut.clear();
-        scene.world.net.partition(&[&[new], &[old, voter]]);
-        scene.world.crash(voter, true);
-        scene.world.start(voter);
-        let before = status(&scene.world, old);
-        let epoch = status(&scene.world, new).epoch;
-        scene.write(old);
-        scene.world.run(4 * SECOND);
-        let after = status(&scene.world, old);
+        scenario.note(format!("server {new} is elected and cut off; server {voter} loses power for a moment"));
+        scenario.world.net.cut.clear();
+        scenario.world.net.partition(&[&[new], &[old, voter]]);
+        scenario.world.crash(voter, true);
+        scenario.world.start(voter);
+        let before = status(&scenario.world, old);
+        let epoch = status(&scenario.world, new).epoch;
+        scenario.write(old);
+        scenario.world.run(4 * SECOND);
+        let after = status(&scenario.world, old);
         if after.epoch < epoch && after.committed > before.last {
             let words = format!("server {old} goes on in epoch {} after an election for epoch {epoch}", after.epoch);
-            scene.violated = Some(("deposed", words));
+            scenario.violated = Some(("deposed", words));
             break;
         }
-        scene.world.net.cut.clear();
-        scene.world.run(3 * SECOND);
+        scenario.world.net.cut.clear();
+        scenario.world.run(3 * SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// The leader is paused for longer than an election takes, and continues while clients read there.
-pub(crate) fn paused_leader(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+pub(crate) fn paused_leader(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
     for _ in 0..3 {
-        let Some(leader) = scene.world.leader() else { break };
+        let Some(leader) = scenario.world.leader() else { break };
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-        scene.write(leader);
-        scene.world.run(300 * MS);
-        let span = 1_200 * MS + scene.rng.below(1_500 * MS);
-        scene.note(format!("leader {leader} stops for {} ms", span / MS));
-        scene.world.pause(leader, span);
+        scenario.write(leader);
+        scenario.world.run(300 * MS);
+        let span = 1_200 * MS + scenario.rng.below(1_500 * MS);
+        scenario.note(format!("leader {leader} stops for {} ms", span / MS));
+        scenario.world.pause(leader, span);
         for _ in 0..40 {
-            scene.write(others[0]);
-            scene.world.run(span / 40);
+            scenario.write(others[0]);
+            scenario.world.run(span / 40);
         }
-        scene.work(100 * MS, leader, &others, ReadMode::Consistent);
-        scene.world.run(3 * SECOND);
+        scenario.work(100 * MS, leader, &others, ReadMode::Consistent);
+        scenario.world.run(3 * SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// A server that the leader cannot reach wants to be elected. Then the leader is cut off from both others, and the
 /// third server, whose answers renewed the lease, loses power for a moment. Clients read at the leader and write at the
 /// others.
-pub(crate) fn restart_inside_a_lease(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+pub(crate) fn restart_inside_a_lease(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
     for _ in 0..4 {
-        let Some(leader) = scene.world.leader() else { break };
+        let Some(leader) = scenario.world.leader() else { break };
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
         let rival = others[0];
         let third = others[1];
-        scene.note(format!("leader {leader} and server {rival} do not hear each other"));
-        scene.world.net.partition(&[&[leader], &[rival]]);
-        let pause = 1_500 * MS + scene.rng.below(SECOND);
-        scene.world.run(pause);
-        scene.note(format!("leader {leader} is cut off, server {third} loses power for a moment"));
-        scene.world.net.partition(&[&[leader], &others]);
-        scene.world.crash(third, true);
-        scene.world.start(third);
-        scene.work(450 * MS, leader, &others, ReadMode::Default);
-        scene.world.net.cut.clear();
-        scene.world.run(3 * SECOND);
+        scenario.note(format!("leader {leader} and server {rival} do not hear each other"));
+        scenario.world.net.partition(&[&[leader], &[rival]]);
+        let pause = 1_500 * MS + scenario.rng.below(SECOND);
+        scenario.world.run(pause);
+        scenario.note(format!("leader {leader} is cut off, server {third} loses power for a moment"));
+        scenario.world.net.partition(&[&[leader], &others]);
+        scenario.world.crash(third, true);
+        scenario.world.start(third);
+        scenario.work(450 * MS, leader, &others, ReadMode::Default);
+        scenario.world.net.cut.clear();
+        scenario.world.run(3 * SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// A leader that transfers leadership and leaves is cut off as soon as its successor has been told.
-pub(crate) fn cut_off_while_handing_over(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
-    if let Some(leader) = scene.world.leader() {
+pub(crate) fn cut_off_while_handing_over(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
+    if let Some(leader) = scenario.world.leader() {
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-        scene.write(leader);
-        scene.world.run(300 * MS);
-        scene.note(format!("leader {leader} is told to leave"));
-        scene.world.call(leader, Method::Put, "/v1/agent/leave", "");
-        let wait = MS / 2 + scene.rng.below(3 * MS);
-        scene.world.run(wait);
-        scene.note(format!("leader {leader} is cut off"));
-        scene.world.net.partition(&[&[leader], &others]);
-        scene.work(450 * MS, leader, &others, ReadMode::Default);
+        scenario.write(leader);
+        scenario.world.run(300 * MS);
+        scenario.note(format!("leader {leader} is told to leave"));
+        scenario.world.call(leader, Method::Put, "/v1/agent/leave", "");
+        let wait = MS / 2 + scenario.rng.below(3 * MS);
+        scenario.world.run(wait);
+        scenario.note(format!("leader {leader} is cut off"));
+        scenario.world.net.partition(&[&[leader], &others]);
+        scenario.work(450 * MS, leader, &others, ReadMode::Default);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// Four servers, of which three bootstrap. As soon as one of them has founded the cluster it is cut off, and the others
 /// lose power and come back together with the fourth.
-pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let mut world = World::new(setup(seed, 4, 0, bug));
     world.supervised = true;
     let mut plan = Vec::new();
@@ -249,85 +252,85 @@ pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
         world.start_later(late, 100 * MS);
         world.run(40 * SECOND);
     }
-    Ran { sim: Simulation::over(seed, world, plan, CALM), violated: None }
+    ScenarioResult { sim: Simulation::over(seed, world, plan, RECOVERY_TIME), violated: None }
 }
 
 /// The directory of one follower is emptied while the other one lags behind. Then the leader is cut off.
-pub(crate) fn emptied_voter(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
-    if let Some(leader) = scene.world.leader() {
+pub(crate) fn emptied_voter(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
+    if let Some(leader) = scenario.world.leader() {
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
         let lagging = others[0];
         let emptied = others[1];
-        scene.write(leader);
-        scene.world.run(SECOND);
-        scene.note(format!("server {lagging} hears nothing of the leader"));
-        scene.world.net.cut.insert((leader, lagging));
-        scene.write(leader);
-        scene.world.run(200 * MS);
-        scene.note(format!("leader {leader} is cut off; server {emptied} comes back with an empty directory"));
-        scene.world.net.partition(&[&[leader], &others]);
-        scene.world.crash(emptied, true);
-        scene.world.wipe_log(emptied);
-        scene.world.start(emptied);
-        scene.world.run(10 * SECOND);
+        scenario.write(leader);
+        scenario.world.run(SECOND);
+        scenario.note(format!("server {lagging} hears nothing of the leader"));
+        scenario.world.net.cut.insert((leader, lagging));
+        scenario.write(leader);
+        scenario.world.run(200 * MS);
+        scenario.note(format!("leader {leader} is cut off; server {emptied} comes back with an empty directory"));
+        scenario.world.net.partition(&[&[leader], &others]);
+        scenario.world.crash(emptied, true);
+        scenario.world.wipe_log(emptied);
+        scenario.world.start(emptied);
+        scenario.world.run(10 * SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// Services are repeatedly registered on a client agent while the servers have no quorum.
-pub(crate) fn registered_without_a_leader(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 1, bug));
+pub(crate) fn registered_without_a_leader(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 1, bug));
     let client = 3;
-    scene.world.run(5 * SECOND);
+    scenario.world.run(5 * SECOND);
     for round in 0..3 {
-        scene.note("no server reaches another one".to_owned());
-        scene.world.net.partition(&[&[0], &[1], &[2]]);
-        scene.world.run(2 * SECOND);
+        scenario.note("no server reaches another one".to_owned());
+        scenario.world.net.partition(&[&[0], &[1], &[2]]);
+        scenario.world.run(2 * SECOND);
         let body = format!(r#"{{"Name":"web","ID":"web-{round}","Port":80}}"#);
-        scene.world.call(client, Method::Put, "/v1/agent/service/register", &body);
-        let pause = 10 * SECOND + scene.rng.below(10 * SECOND);
-        scene.world.run(pause);
-        scene.world.net.cut.clear();
-        scene.world.run(2 * SECOND);
+        scenario.world.call(client, Method::Put, "/v1/agent/service/register", &body);
+        let pause = 10 * SECOND + scenario.rng.below(10 * SECOND);
+        scenario.world.run(pause);
+        scenario.world.net.cut.clear();
+        scenario.world.run(2 * SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// On every node, reads wait for keys, each of which is written once.
-pub(crate) fn waiting_readers(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 1, bug));
+pub(crate) fn waiting_readers(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 1, bug));
     for round in 0..20 {
         let key = format!("key-{round}");
         for node in 0..4 {
-            let seen = scene.world.process(node).map_or(1, |process| process.view.store.index().0.max(1));
-            scene.world.wait(node, &key, seen, 120_000);
+            let seen = scenario.world.process(node).map_or(1, |process| process.view.store.index().0.max(1));
+            scenario.world.wait(node, &key, seen, 120_000);
         }
-        let pause = scene.rng.below(30 * MS);
-        scene.world.run(pause);
-        let node = scene.below(4);
-        scene.world.put(node, &key, "there");
-        scene.world.run(20 * MS);
+        let pause = scenario.rng.below(30 * MS);
+        scenario.world.run(pause);
+        let node = scenario.below(4);
+        scenario.world.put(node, &key, "there");
+        scenario.world.run(20 * MS);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// Agents are paused for a second or two: long enough to be suspected, but not to be declared dead.
-pub(crate) fn short_pauses(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 2, bug));
+pub(crate) fn short_pauses(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 2, bug));
     // Few pauses lead to a suspicion that must be refuted.
     for _ in 0..32 {
-        let at = scene.below(5);
-        let span = 1_000 * MS + scene.rng.below(1_500 * MS);
-        scene.note(format!("node {at} stops for {} ms", span / MS));
-        scene.world.pause(at, span);
+        let at = scenario.below(5);
+        let span = 1_000 * MS + scenario.rng.below(1_500 * MS);
+        scenario.note(format!("node {at} stops for {} ms", span / MS));
+        scenario.world.pause(at, span);
         for _ in 0..80 {
-            scene.world.run(100 * MS);
-            let buried = false_alarm(&scene.world).map(|words| ("false_alarm", words));
-            scene.violated = scene.violated.take().or(buried);
+            scenario.world.run(100 * MS);
+            let buried = false_alarm(&scenario.world).map(|words| ("false_alarm", words));
+            scenario.violated = scenario.violated.take().or(buried);
         }
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// Describes a running member that is wrongly considered dead.
@@ -341,110 +344,110 @@ fn false_alarm(world: &World) -> Option<String> {
 }
 
 /// Logs are compacted again and again, and servers lose power.
-pub(crate) fn restarts_from_snapshots(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn restarts_from_snapshots(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let mut setup = setup(seed, 3, 0, bug);
     setup.consensus.log_bytes_max = 2 << 10;
-    let mut scene = Scene::new(setup);
+    let mut scenario = Scenario::new(setup);
     for round in 0..60 {
-        let node = scene.below(3);
-        scene.world.put(node, &format!("key-{round}"), &format!("v{round}"));
-        scene.world.run(20 * MS);
+        let node = scenario.below(3);
+        scenario.world.put(node, &format!("key-{round}"), &format!("v{round}"));
+        scenario.world.run(20 * MS);
         if round % 20 == 19 {
-            let at = scene.below(3);
-            scene.note(format!("server {at} loses power"));
-            scene.world.crash(at, true);
-            scene.world.start_later(at, 200 * MS);
-            scene.world.run(3 * SECOND);
+            let at = scenario.below(3);
+            scenario.note(format!("server {at} loses power"));
+            scenario.world.crash(at, true);
+            scenario.world.start_later(at, 200 * MS);
+            scenario.world.run(3 * SECOND);
         }
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// All servers lose power just after they have acknowledged writes.
-pub(crate) fn power_cut_everywhere(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+pub(crate) fn power_cut_everywhere(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
     for round in 0..6 {
-        scene.world.put(round % 3, &format!("key-{round}"), "kept");
-        scene.world.run(50 * MS);
+        scenario.world.put(round % 3, &format!("key-{round}"), "kept");
+        scenario.world.run(50 * MS);
     }
-    scene.note("all servers lose power".to_owned());
-    (0..3).for_each(|at| scene.world.crash(at, true));
-    (0..3).for_each(|at| scene.world.start(at));
-    scene.over()
+    scenario.note("all servers lose power".to_owned());
+    (0..3).for_each(|at| scenario.world.crash(at, true));
+    (0..3).for_each(|at| scenario.world.start(at));
+    scenario.finish()
 }
 
 /// A follower loses its leader while it slowly writes the leader's snapshot.
-pub(crate) fn cut_off_while_installing(seed: u64, bug: Option<Bug>) -> Ran {
+pub(crate) fn cut_off_while_installing(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let mut setup = setup(seed, 3, 0, bug);
     setup.consensus.log_bytes_max = 2 << 10;
     setup.consensus.trailing_entries = 0;
-    let mut scene = Scene::new(setup);
-    let Some(leader) = scene.world.leader() else { return scene.over() };
+    let mut scenario = Scenario::new(setup);
+    let Some(leader) = scenario.world.leader() else { return scenario.finish() };
     let follower = (leader + 1) % 3;
     let other = (leader + 2) % 3;
-    scene.world.net.partition(&[&[follower], &[leader, other]]);
+    scenario.world.net.partition(&[&[follower], &[leader, other]]);
     for round in 0..40 {
-        scene.world.put(leader, &format!("key-{round}"), &"v".repeat(100));
-        scene.world.run(20 * MS);
+        scenario.world.put(leader, &format!("key-{round}"), &"v".repeat(100));
+        scenario.world.run(20 * MS);
     }
-    let last = status(&scene.world, follower).last;
-    scene.world.install_time = 10 * SECOND;
-    scene.world.net.cut.clear();
-    scene.world.run_until(5 * SECOND, |world| status(world, follower).last > last);
-    scene.note(format!("server {follower} has received a snapshot, and is cut off"));
-    scene.world.net.partition(&[&[follower], &[leader, other]]);
-    scene.world.run(4 * SECOND);
-    scene.world.install_time = 0;
-    scene.world.net.cut.clear();
-    scene.over()
+    let last = status(&scenario.world, follower).last;
+    scenario.world.install_time = 10 * SECOND;
+    scenario.world.net.cut.clear();
+    scenario.world.run_until(5 * SECOND, |world| status(world, follower).last > last);
+    scenario.note(format!("server {follower} has received a snapshot, and is cut off"));
+    scenario.world.net.partition(&[&[follower], &[leader, other]]);
+    scenario.world.run(4 * SECOND);
+    scenario.world.install_time = 0;
+    scenario.world.net.cut.clear();
+    scenario.finish()
 }
 
 /// Compare-and-sets through a follower that does not receive the leader's answers.
-pub(crate) fn lost_answers(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+pub(crate) fn lost_answers(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 0, bug));
     for round in 0..4 {
-        let Some(leader) = scene.world.leader() else { break };
+        let Some(leader) = scenario.world.leader() else { break };
         let follower = (leader + 1) % 3;
         let key = format!("key-{round}");
-        scene.world.cas(follower, &key, &format!("v{round}"), 0);
-        let wait = MS + scene.rng.below(2 * MS);
-        scene.world.run(wait);
-        scene.note(format!("leader {leader}'s answers do not reach server {follower}"));
-        scene.world.net.cut.insert((leader, follower));
-        scene.world.run(12 * SECOND);
-        scene.world.net.cut.clear();
-        scene.world.run(3 * SECOND);
-        scene.world.get(follower, &key, ReadMode::Consistent);
-        scene.world.run(SECOND);
+        scenario.world.cas(follower, &key, &format!("v{round}"), 0);
+        let wait = MS + scenario.rng.below(2 * MS);
+        scenario.world.run(wait);
+        scenario.note(format!("leader {leader}'s answers do not reach server {follower}"));
+        scenario.world.net.cut.insert((leader, follower));
+        scenario.world.run(12 * SECOND);
+        scenario.world.net.cut.clear();
+        scenario.world.run(3 * SECOND);
+        scenario.world.get(follower, &key, ReadMode::Consistent);
+        scenario.world.run(SECOND);
     }
-    scene.over()
+    scenario.finish()
 }
 
 /// A lock whose holder renews its session in time, while another session keeps trying to get it and several leaders
 /// fail.
-pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> Ran {
-    let mut scene = Scene::new(setup(seed, 3, 1, bug));
+pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 1, bug));
     let body = r#"{"TTL":"10s","LockDelay":"0s","NodeChecks":[]}"#;
-    let asked = [(), ()].map(|()| scene.world.open(3, body));
-    scene.world.run(SECOND);
-    let sessions = asked.map(|number| match &scene.world.history[number].ended {
+    let requests = [(), ()].map(|()| scenario.world.open(3, body));
+    scenario.world.run(SECOND);
+    let sessions = requests.map(|number| match &scenario.world.history[number].ended {
         Some((_, OpResult::Given(id))) => id.parse().ok(),
         _ => None,
     });
-    let [Some(holder), Some(other)] = sessions else { return scene.over() };
-    scene.world.lock(3, "lock-0", "holder", holder);
+    let [Some(holder), Some(other)] = sessions else { return scenario.finish() };
+    scenario.world.lock(3, "lock-0", "holder", holder);
     for round in 0..60 {
         if round % 16 == 0 {
-            scene.world.renew(3, holder);
+            scenario.world.renew(3, holder);
         }
-        scene.world.renew(3, other);
-        scene.world.lock(3, "lock-0", &format!("other-{round}"), other);
-        scene.world.run(500 * MS);
-        if let Some(leader) = scene.world.leader().filter(|_| round % 20 == 19) {
-            scene.note(format!("leader {leader} loses power"));
-            scene.world.crash(leader, true);
-            scene.world.start_later(leader, SECOND);
+        scenario.world.renew(3, other);
+        scenario.world.lock(3, "lock-0", &format!("other-{round}"), other);
+        scenario.world.run(500 * MS);
+        if let Some(leader) = scenario.world.leader().filter(|_| round % 20 == 19) {
+            scenario.note(format!("leader {leader} loses power"));
+            scenario.world.crash(leader, true);
+            scenario.world.start_later(leader, SECOND);
         }
     }
-    scene.over()
+    scenario.finish()
 }

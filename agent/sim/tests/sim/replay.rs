@@ -10,10 +10,10 @@ use std::sync::{Mutex, OnceLock};
 /// over and given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot
 /// that arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76),
 /// which does not happen in the first twenty. With Paxos, only seed 47 has a client agent that returns.
-const LEARNT: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
+const REGRESSION_SEEDS: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
 
 /// Number of simulation runs by default.
-pub(crate) const STORMS: u64 = 20;
+pub(crate) const DEFAULT_RUNS: u64 = 20;
 
 /// The engine given by `LICTOR_CONSENSUS`, or Raft.
 pub(crate) fn algorithm() -> Algorithm {
@@ -50,37 +50,42 @@ pub(crate) fn each(count: u64, test: &str, check: impl Fn(u64)) {
 }
 
 /// The result of a simulation run.
-struct Ended {
+struct RunResult {
     seed: u64,
     trace: (u64, u64),
     plan: String,
     faults: Vec<&'static str>,
-    broken: Vec<(&'static str, String)>,
+    violations: Vec<(&'static str, String)>,
 }
 
-fn run(seed: u64) -> Ended {
-    let ended = |sim: Simulation| Ended {
+fn run(seed: u64) -> RunResult {
+    let result = |sim: Simulation| RunResult {
         seed,
         trace: (sim.world.trace.hash(), sim.world.trace.events),
         plan: sim.plan.join("\n  "),
         faults: sim.faults.keys().copied().collect(),
-        broken: violated_invariants(&sim),
+        violations: violated_invariants(&sim),
     };
-    let panicked =
-        |_| Ended { seed, trace: (0, 0), plan: "it panicked".to_owned(), faults: Vec::new(), broken: Vec::new() };
-    catch_unwind(|| ended(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
+    let panicked = |_| RunResult {
+        seed,
+        trace: (0, 0),
+        plan: "it panicked".to_owned(),
+        faults: Vec::new(),
+        violations: Vec::new(),
+    };
+    catch_unwind(|| result(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
 }
 
 /// The results of all simulation runs, which are executed once for all invariants.
-fn storms() -> &'static [Ended] {
-    static RUN: OnceLock<Vec<Ended>> = OnceLock::new();
+fn results() -> &'static [RunResult] {
+    static RUN: OnceLock<Vec<RunResult>> = OnceLock::new();
     RUN.get_or_init(|| {
         log();
         // Large simulation runs first, so that the threads finish at about the same time.
-        let mut seeds = seeds(STORMS);
+        let mut seeds = seeds(DEFAULT_RUNS);
         if seeds.len() > 1 {
             let run = 1..=seeds.len() as u64;
-            seeds.extend(LEARNT.into_iter().filter(|learnt| !run.contains(learnt)));
+            seeds.extend(REGRESSION_SEEDS.into_iter().filter(|seed| !run.contains(seed)));
         }
         seeds.sort_by_key(|seed| std::cmp::Reverse(Plan::of(algorithm(), *seed).clients));
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get).min(8);
@@ -91,14 +96,14 @@ fn storms() -> &'static [Ended] {
                 scope.spawn(|| {
                     loop {
                         let Some(seed) = todo.lock().expect("unpoisoned").next() else { return };
-                        let ended = run(seed);
-                        done.lock().expect("unpoisoned").push(ended);
+                        let result = run(seed);
+                        done.lock().expect("unpoisoned").push(result);
                     }
                 });
             }
         });
         let mut done = done.into_inner().expect("unpoisoned");
-        done.sort_by_key(|ended| ended.seed);
+        done.sort_by_key(|result| result.seed);
         done
     })
 }
@@ -106,30 +111,30 @@ fn storms() -> &'static [Ended] {
 /// Checks the invariant of this name in every simulation run.
 pub(crate) fn always(invariant: &str) {
     let mut failures = Vec::new();
-    for Ended { seed, trace, plan, broken, .. } in storms() {
+    for RunResult { seed, trace, plan, violations, .. } in results() {
         let replay = command(*seed, &format!("invariants::{invariant}"));
-        let problems = broken.iter().filter(|(name, _)| *name == invariant).map(|(_, problem)| problem.as_str());
+        let problems = violations.iter().filter(|(name, _)| *name == invariant).map(|(_, problem)| problem.as_str());
         for problem in problems.chain((trace.1 == 0).then_some("a panic")) {
             failures.push(format!("seed {seed}: {problem}\n  {plan}\nreplay: {replay}"));
         }
     }
-    assert!(failures.is_empty(), "{} of {} storms:\n{}", failures.len(), storms().len(), failures.join("\n"));
+    assert!(failures.is_empty(), "{} of {} simulation runs:\n{}", failures.len(), results().len(), failures.join("\n"));
 }
 
 /// The seeds that are run twice.
 pub(crate) fn twice() -> Vec<u64> {
-    let seeds = storms().iter().map(|ended| ended.seed);
+    let seeds = results().iter().map(|result| result.seed);
     let all = seeds.clone().count();
     seeds.filter(|seed| all == 1 || seed % 10 == 1).collect()
 }
 
 pub(crate) fn trace(seed: u64) -> (u64, u64) {
-    storms().iter().find(|ended| ended.seed == seed).map_or((0, 0), |ended| ended.trace)
+    results().iter().find(|result| result.seed == seed).map_or((0, 0), |result| result.trace)
 }
 
 /// Every kind of fault that occurred in any simulation run.
 pub(crate) fn faults() -> BTreeSet<&'static str> {
-    storms().iter().flat_map(|ended| ended.faults.iter().copied()).collect()
+    results().iter().flat_map(|result| result.faults.iter().copied()).collect()
 }
 
 /// With `LICTOR_LOG=debug` the agents' own log is shown.

@@ -149,7 +149,7 @@ impl Mesh {
             service["Service"] = "web".into();
             let check = json!({"Name": "c", "Status": if service["Port"] == 9092 { "critical" } else { "warning" }});
             let row = json!({"Node": format!("trap{number}"), "Address": unused, "Service": service, "Check": check});
-            self.secure.order("PUT", "/v1/catalog/register", row).await;
+            self.secure.admin_request("PUT", "/v1/catalog/register", row).await;
         }
     }
 }
@@ -218,8 +218,8 @@ async fn clients_see_what_their_token_and_the_dns_settings_allow() {
     mesh.instance(server, 20, "web1", 1).await;
     mesh.instance(server, 21, "web2", 1).await;
 
-    let authority = format!("-grpc-ca-file={}", mesh.secure.folder.join("operator/consul-agent-ca.pem").display());
-    let mut over_tls = Caller::new(&python, server, &["-token", &mesh.secure.root, &authority]);
+    let ca_flag = format!("-grpc-ca-file={}", mesh.secure.folder.join("operator/consul-agent-ca.pem").display());
+    let mut over_tls = Caller::new(&python, server, &["-token", &mesh.secure.root, &ca_flag]);
     for (name, result) in [("web2.web.service.dc1.consul:80", "web2"), ("absent", "UNAVAILABLE")] {
         over_tls.targets = vec![format!("xds:///{name}")];
         over_tls.expect(&[result]).await;
@@ -229,9 +229,10 @@ async fn clients_see_what_their_token_and_the_dns_settings_allow() {
     }
 
     let token = mesh.secure.token("caller", NODES).await;
-    let policy = mesh.secure.order("GET", "/v1/acl/policy/name/caller", Value::Null).await;
+    let policy = mesh.secure.admin_request("GET", "/v1/acl/policy/name/caller", Value::Null).await;
     let path = format!("/v1/acl/policy/{}", serde_json::from_str::<Value>(&policy).unwrap()["ID"].as_str().unwrap());
-    let allow = async |rules: &str| mesh.secure.order("PUT", &path, json!({"Name": "caller", "Rules": rules})).await;
+    let allow =
+        async |rules: &str| mesh.secure.admin_request("PUT", &path, json!({"Name": "caller", "Rules": rules})).await;
     let zone = json!({"locality": {"region": "r", "zone": "web2"}, "dns_config": {"near": "_zone"}, "acl": {"policy_ttl": "1s"}});
     write(&mesh.secure.config_dir("client").join("zone.json"), &zone.to_string());
     client.kill();

@@ -56,11 +56,13 @@ async fn check_rows(program: String) {
             [kind, name @ "global"] => {
                 mesh.entry(json!({"Kind": kind, "Name": name, "Config": {"protocol": "http"}})).await
             }
-            [kind, name] => drop(mesh.secure.order("DELETE", &format!("/v1/config/{kind}/{name}"), Value::Null).await),
+            [kind, name] => {
+                drop(mesh.secure.admin_request("DELETE", &format!("/v1/config/{kind}/{name}"), Value::Null).await)
+            }
         }
     }
     until("traffic at the end", async || passes().await.then_some(())).await;
-    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
+    mesh.secure.admin_request("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
     // These end the proxy's blocking queries, also that for an entry that did not exist.
     mesh.entry(json!({"Kind": "mesh"})).await;
     mesh.intention("other", "api", json!({"Action": "allow"})).await;

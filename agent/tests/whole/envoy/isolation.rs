@@ -10,7 +10,7 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
         let ip = mesh.secure.cluster.ip(host);
         application(ip, name).await;
         mesh.secure
-            .order(
+            .admin_request(
                 "PUT",
                 "/v1/catalog/register",
                 json!({"Node": name, "Address": ip, "Service": {"Service": name, "Port": 8080}}),
@@ -42,7 +42,7 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
     mesh.expect(&ingress, 8001, "/", "mail").await;
     mesh.expect_trouble(r#"without the services ["bad", "worse", "worst"]"#, true).await;
     for name in bad {
-        mesh.secure.order("DELETE", &format!("/v1/config/service-router/{name}"), Value::Null).await;
+        mesh.secure.admin_request("DELETE", &format!("/v1/config/service-router/{name}"), Value::Null).await;
     }
 
     let file = mesh.secure.cluster.dir.join("later.pem");
@@ -80,7 +80,7 @@ async fn a_deregistered_proxy_without_a_token_loses_its_old_intentions() {
     let is_open = async || mesh.fetch(&api, 19000, "/listeners").await.contains("public_listener");
     until("the listener", async || is_open().await.then_some(())).await;
     mesh.secure.put(&client, &mesh.secure.root, "/v1/agent/service/deregister/api", Value::Null).await;
-    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
+    mesh.secure.admin_request("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
     until("its removal", async || (!is_open().await).then_some(())).await;
     mesh.expect(&api, 21500, "/health", "api").await;
 }

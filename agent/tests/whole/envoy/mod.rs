@@ -80,18 +80,18 @@ impl Mesh {
     }
 
     async fn entry(&self, entry: Value) {
-        self.secure.order("PUT", "/v1/config", entry).await;
+        self.secure.admin_request("PUT", "/v1/config", entry).await;
     }
 
     async fn intention(&self, source: &str, destination: &str, body: Value) {
         let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
-        self.secure.order("PUT", &path, body).await;
+        self.secure.admin_request("PUT", &path, body).await;
     }
 
     /// The accessor and the secret of a token with the identities of these services.
     async fn token(&self, services: &[&str]) -> (String, String) {
         let identities: Value = services.iter().map(|service| json!({"ServiceName": service})).collect();
-        let token = self.secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": identities})).await;
+        let token = self.secure.admin_request("PUT", "/v1/acl/token", json!({"ServiceIdentities": identities})).await;
         let token: Value = serde_json::from_str(&token).unwrap();
         ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap().to_owned()).into()
     }
@@ -149,7 +149,8 @@ impl Mesh {
     }
 
     async fn expect_trouble(&self, text: &str, is_present: bool) {
-        let troubles = async || self.secure.order("GET", "/v1/health/troubles", Value::Null).await.replace('\\', "");
+        let troubles =
+            async || self.secure.admin_request("GET", "/v1/health/troubles", Value::Null).await.replace('\\', "");
         until(text, async || (troubles().await.contains(text) == is_present).then_some(())).await;
     }
 
@@ -218,7 +219,7 @@ async fn sidecars_follow_intentions_routes_and_health() {
         to_beta += u32::from(response.error_for_status().unwrap().text().await.unwrap() == "beta");
     }
     assert!((400..=600).contains(&to_beta), "{to_beta} of 5000");
-    mesh.secure.order("DELETE", "/v1/config/service-splitter/api", Value::Null).await;
+    mesh.secure.admin_request("DELETE", "/v1/config/service-splitter/api", Value::Null).await;
 
     mesh.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": {"*": {"Service": "beta"}}})).await;
     let has_failover = async || mesh.fetch(&web, 19000, "/clusters").await.contains("failover-target~1").then_some(());
@@ -237,7 +238,7 @@ async fn sidecars_follow_intentions_routes_and_health() {
     assert!(client.log().contains("\"builtin/lua\", so all traffic is denied"));
 
     mesh.expect_trouble("has the extension builtin/lua", true).await;
-    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
+    mesh.secure.admin_request("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
     let is_closed = async || (!mesh.fetch(&web, 19000, "/listeners").await.contains("public_listener")).then_some(());
     until("the end of the listener with the old intentions", is_closed).await;
     mesh.expect_connected(&web, 0).await;
@@ -318,9 +319,8 @@ async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
 async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     let Some(program) = program() else { return };
     let secure = Secure::new(1).await;
-    let authority = secure.folder.join("operator/consul-agent-ca.pem");
-    let grpc =
-        [format!("-grpc-addr=https://{}:8503", secure.servers[0].ip), format!("-grpc-ca-file={}", authority.display())];
+    let ca = secure.folder.join("operator/consul-agent-ca.pem");
+    let grpc = [format!("-grpc-addr=https://{}:8503", secure.servers[0].ip), format!("-grpc-ca-file={}", ca.display())];
     let mesh = Mesh { secure, program, grpc: grpc.into() };
     let server = &mesh.secure.servers[0];
     let ips = [20, 21, 22].map(|host| mesh.secure.cluster.ip(host));
@@ -330,7 +330,7 @@ async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     for (ip, name) in [(ips[0], "shop"), (mesh.secure.cluster.ip(23), "db")] {
         application(ip, name).await;
         let external = json!({"Node": name, "Address": ip, "Service": {"Service": name, "Port": 8080}});
-        mesh.secure.order("PUT", "/v1/catalog/register", external).await;
+        mesh.secure.admin_request("PUT", "/v1/catalog/register", external).await;
     }
     mesh.entry(json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"})).await;
     mesh.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "db"}]}))
@@ -390,7 +390,7 @@ async fn exposed_checks_go_through_the_sidecar() {
     let expect_checks = async |status: &str, ports: [u16; 2]| {
         let expected = ports.map(|port| json!([status, port]));
         let has_checks = async || {
-            let checks = mesh.secure.order("GET", "/v1/health/checks/api", Value::Null).await;
+            let checks = mesh.secure.admin_request("GET", "/v1/health/checks/api", Value::Null).await;
             let checks: Vec<Value> = serde_json::from_str(&checks).unwrap();
             checks.iter().map(|one| json!([one["Status"], one["ExposedPort"]])).eq(expected.clone()).then_some(())
         };
@@ -427,7 +427,7 @@ async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
     let arguments = ["-gateway", "ingress", "-register", "-service", "in", "-address", &format!("{ip}:8443")];
     let _ingress = mesh.envoy(&client, ip, mesh.token(&["in"]).await, &arguments);
 
-    let roots = mesh.secure.order("GET", "/v1/connect/ca/roots?pem", Value::Null).await;
+    let roots = mesh.secure.admin_request("GET", "/v1/connect/ca/roots?pem", Value::Null).await;
     let fetch = async |host: &str, port: u16| {
         let root = reqwest::Certificate::from_pem(roots.as_bytes()).unwrap();
         let client = reqwest::Client::builder().no_proxy().tls_certs_only([root]).resolve(host, (ip, port).into());
@@ -443,7 +443,10 @@ async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
     assert!(fetch("shop.example", 8000).await.contains("NotValidForName"));
 
     let (_, other) = mesh.token(&["shop"]).await;
-    assert_eq!(mesh.secure.ask(&client, &other, "GET", "/v1/agent/connect/ca/leaf/in", Value::Null).await.0, 403);
+    assert_eq!(
+        mesh.secure.send_request(&client, &other, "GET", "/v1/agent/connect/ca/leaf/in", Value::Null).await.0,
+        403
+    );
 }
 
 #[tokio::test]
@@ -480,7 +483,7 @@ async fn a_terminating_gateway_drops_the_key_that_its_token_has_lost() {
     };
     expect_keys([true, true]).await;
     let identities = json!({"ServiceIdentities": [{"ServiceName": "out"}, {"ServiceName": "shop"}]});
-    mesh.secure.order("PUT", &format!("/v1/acl/token/{}", gateway.accessor), identities).await;
+    mesh.secure.admin_request("PUT", &format!("/v1/acl/token/{}", gateway.accessor), identities).await;
     expect_keys([true, false]).await;
     assert!(client.log().contains("\"db\" is not served"), "{}", client.log());
 }

@@ -53,7 +53,7 @@ impl Request {
     }
 
     /// Sends the request with this token on a new connection, and reads the answer.
-    pub async fn ask(&self, agent: Ipv4Addr, token: &str) -> Result<Answer, String> {
+    pub async fn send(&self, agent: Ipv4Addr, token: &str) -> Result<Answer, String> {
         let body = self.body.as_deref().unwrap_or_default();
         let length = self.length.unwrap_or(body.len() as u64);
         let head = format!(

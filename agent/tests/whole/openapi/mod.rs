@@ -10,7 +10,7 @@ use crate::cluster::{Agent, Cluster, seed, until};
 use document::{Body, Document, Operation, Param};
 use http::{Answer, Request};
 use lictor_agent::rng::Rng;
-use schema::{Maker, fits, fits_text, least, spoiled, text_of};
+use schema::{Generator, fits, fits_text, invalid_values, smallest_value, text_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ const LONG: [usize; 2] = [64 << 10, 8 << 10];
 
 /// Operations that would stop the agent, break up its cluster, replace what other operations have created, or query
 /// external name servers. They get only invalid requests.
-const SPARED: &[&str] = &[
+const DISRUPTIVE: &[&str] = &[
     "putAgentLeave",
     "deleteOperatorRaftPeer",
     "putOperatorRaftRecover",
@@ -36,7 +36,7 @@ const SPARED: &[&str] = &[
 
 /// Operations that cannot succeed on the single agent of a test: there is no other server to lead, nothing to recover,
 /// no lock that is held, no metrics server, no key to sign, no key of gossip, no primary datacenter, and no Consul.
-const FRUITLESS: &[&str] = &[
+const NEVER_SUCCEED: &[&str] = &[
     "postOperatorRaftTransferLeader",
     "putOperatorRaftTransferLeader",
     "getOperatorRaftRecover",
@@ -57,17 +57,17 @@ const FRUITLESS: &[&str] = &[
 
 /// Collects all complaints, and reports them together.
 #[derive(Default)]
-struct Complaints(Vec<String>);
+struct Failures(Vec<String>);
 
-impl Complaints {
-    fn add(&mut self, wrong: bool, told: impl FnOnce() -> String) {
+impl Failures {
+    fn add(&mut self, wrong: bool, message: impl FnOnce() -> String) {
         if wrong {
-            self.0.push(told());
+            self.0.push(message());
         }
     }
 }
 
-impl Drop for Complaints {
+impl Drop for Failures {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             assert!(self.0.is_empty(), "{} are wrong:\n{}", self.0.len(), self.0.join("\n"));
@@ -107,12 +107,12 @@ impl World {
         world
     }
 
-    async fn ask(&self, what: &str, request: &Request) -> Answer {
-        let answer = request.ask(self.agent.ip, self.token).await;
-        answer.unwrap_or_else(|why| panic!("{}: {what}: {why}", self.told(request)))
+    async fn send(&self, what: &str, request: &Request) -> Answer {
+        let answer = request.send(self.agent.ip, self.token).await;
+        answer.unwrap_or_else(|why| panic!("{}: {what}: {why}", self.describe(request)))
     }
 
-    fn told(&self, request: &Request) -> String {
+    fn describe(&self, request: &Request) -> String {
         format!("LICTOR_SEED={}: {}", self.seed, request.shown())
     }
 
@@ -135,7 +135,7 @@ impl World {
                     None => continue,
                 }
             }
-            let answer = self.ask("a list", &request).await;
+            let answer = self.send("a list", &request).await;
             state.insert(operation.id().to_owned(), (answer.index.clone(), answer.text()));
         }
         state
@@ -145,13 +145,13 @@ impl World {
     fn plain(&self, operation: Operation<'_>) -> Request {
         let text = |param: Param<'_>| match param.example {
             Some(example) => example.into(),
-            None => text_of(least(&self.document, param.schema)),
+            None => text_of(smallest_value(&self.document, param.schema)),
         };
         let params: Vec<_> = operation.params().filter(|param| param.required || param.example.is_some()).collect();
         let id = params.iter().find(|param| param.in_path).map(|param| text(*param)).unwrap_or_default();
         let query = params.iter().filter(|param| !param.in_path).map(|param| (param.name.to_owned(), text(*param)));
         let body = operation.body().filter(|body| body.media == "application/json");
-        let body = body.map(|body| least(&self.document, body.schema).to_string().into_bytes());
+        let body = body.map(|body| smallest_value(&self.document, body.schema).to_string().into_bytes());
         let method = operation.method.to_owned();
         let path = operation.path.to_owned();
         Request { method, path, id, query: query.collect(), body, length: None }
@@ -193,23 +193,23 @@ fn names(document: &Document, operation: Operation<'_>, value: &Value) -> Vec<St
 }
 
 /// A valid request for an operation.
-fn sound(maker: &mut Maker<'_>, operation: Operation<'_>) -> Request {
+fn valid_request(generator: &mut Generator<'_>, operation: Operation<'_>) -> Request {
     let mut id = Vec::new();
     let mut query = Vec::new();
     for param in operation.params() {
         if param.in_path {
-            id = maker.id(param.schema);
+            id = generator.id(param.schema);
         } else if param.name == "wait" {
             // No long waits in a test.
-            query.push((param.name.to_owned(), text_of(maker.value(param.schema))));
-        } else if param.required || param.example.is_some() || maker.one_in(6) {
+            query.push((param.name.to_owned(), text_of(generator.value(param.schema))));
+        } else if param.required || param.example.is_some() || generator.one_in(6) {
             for _ in 0..if param.many { 2 } else { 1 } {
-                query.push((param.name.to_owned(), text_of(maker.value(param.schema))));
+                query.push((param.name.to_owned(), text_of(generator.value(param.schema))));
             }
         }
     }
-    let body = operation.body().filter(|body| body.required || !maker.one_in(4)).map(|body| match body.media {
-        "application/json" => maker.value(body.schema).to_string().into_bytes(),
+    let body = operation.body().filter(|body| body.required || !generator.one_in(4)).map(|body| match body.media {
+        "application/json" => generator.value(body.schema).to_string().into_bytes(),
         _ => b"\0any bytes\xff".to_vec(),
     });
     Request { method: operation.method.to_owned(), path: operation.path.to_owned(), id, query, body, length: None }
@@ -220,25 +220,26 @@ async fn what_the_document_offers_is_served_as_it_says() {
     let world = World::new().await;
     // In the order in which they appeared: ids are random, so sorting them would make runs differ.
     let mut ids: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    let asked: Vec<_> = world.document.operations().filter(|operation| !SPARED.contains(&operation.id())).collect();
+    let operations: Vec<_> =
+        world.document.operations().filter(|operation| !DISRUPTIVE.contains(&operation.id())).collect();
     // Operations that always refuse are documented with 401.
-    let served_by_all = asked.iter().filter(|operation| !operation.declares(401)).map(Operation::id);
-    let mut missing: BTreeSet<_> = served_by_all.filter(|id| !FRUITLESS.contains(id)).collect();
+    let served_by_all = operations.iter().filter(|operation| !operation.declares(401)).map(Operation::id);
+    let mut missing: BTreeSet<_> = served_by_all.filter(|id| !NEVER_SUCCEED.contains(id)).collect();
     assert!(missing.len() > 60, "{missing:?}");
     let mut rng = Rng::new(world.seed);
-    let mut complaints = Complaints::default();
+    let mut failures = Failures::default();
     for round in 0..MOST_ROUNDS {
         if round >= ROUNDS && missing.is_empty() {
             break;
         }
-        for &operation in &asked {
+        for &operation in &operations {
             let known = ids.entry(operation.tag()).or_default();
-            let mut maker = Maker { document: &world.document, rng: rng.split(), ids: known };
-            let request = sound(&mut maker, operation);
-            let answer = world.ask(operation.id(), &request).await;
-            let told = || format!("{}: {} {}", world.told(&request), answer.status, answer.text());
-            complaints.add(answer.status >= 500 && !operation.declares(answer.status), told);
-            complaints.add(is_about_shape(&answer), told);
+            let mut generator = Generator { document: &world.document, rng: rng.split(), ids: known };
+            let request = valid_request(&mut generator, operation);
+            let answer = world.send(operation.id(), &request).await;
+            let message = || format!("{}: {} {}", world.describe(&request), answer.status, answer.text());
+            failures.add(answer.status >= 500 && !operation.declares(answer.status), message);
+            failures.add(is_about_shape(&answer), message);
             match shown(&world.document, operation, &answer) {
                 Ok(value) => {
                     for name in names(&world.document, operation, &value) {
@@ -247,7 +248,7 @@ async fn what_the_document_offers_is_served_as_it_says() {
                         }
                     }
                 }
-                Err(why) => complaints.add(true, || format!("{why}: {}", told())),
+                Err(why) => failures.add(true, || format!("{why}: {}", message())),
             }
             // The health of an unhealthy service is served with another status.
             if answer.status == 200 || (answer.media == "application/json" && answer.status != 404) {
@@ -255,38 +256,38 @@ async fn what_the_document_offers_is_served_as_it_says() {
             }
         }
     }
-    complaints.add(!missing.is_empty(), || format!("LICTOR_SEED={}: never served: {missing:?}", world.seed));
+    failures.add(!missing.is_empty(), || format!("LICTOR_SEED={}: never served: {missing:?}", world.seed));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_against_the_document_is_refused_and_nothing_is_done() {
     let world = World::new().await;
-    let mut asked = 0;
+    let mut requests = 0;
     let mut writes = 0;
-    let mut complaints = Complaints::default();
+    let mut failures = Failures::default();
     for operation in world.document.operations() {
         let before = (operation.method != "get").then_some(world.state().await);
-        for (what, request, status) in against(&world, operation) {
-            let answer = world.ask(&what, &request).await;
-            let told = || format!("{}: {what}: {} {}", world.told(&request), answer.status, answer.text());
+        for (what, request, status) in invalid_requests(&world, operation) {
+            let answer = world.send(&what, &request).await;
+            let message = || format!("{}: {what}: {} {}", world.describe(&request), answer.status, answer.text());
             let refused =
                 status.map_or_else(|| World::is_refusal(operation, answer.status), |status| answer.status == status);
-            complaints.add(!refused, || format!("{} instead of {status:?}", told()));
-            complaints.add(answer.body.is_empty(), || format!("without a word: {}", told()));
-            asked += 1;
+            failures.add(!refused, || format!("{} instead of {status:?}", message()));
+            failures.add(answer.body.is_empty(), || format!("without a word: {}", message()));
+            requests += 1;
         }
         if let Some(before) = before {
             let after = world.state().await;
             let changed: Vec<_> = after.iter().filter(|(list, rows)| before.get(*list) != Some(*rows)).collect();
-            complaints.add(!changed.is_empty(), || format!("{} was half done: {changed:?}", operation.id()));
+            failures.add(!changed.is_empty(), || format!("{} was half done: {changed:?}", operation.id()));
             writes += 1;
         }
     }
-    assert!(asked > 800 && writes > 30, "{asked} requests, {writes} operations that write");
+    assert!(requests > 800 && writes > 30, "{requests} requests, {writes} operations that write");
 }
 
 /// Requests that must be refused according to the document, with the expected status if it is documented.
-fn against(world: &World, operation: Operation<'_>) -> Vec<(String, Request, Option<u16>)> {
+fn invalid_requests(world: &World, operation: Operation<'_>) -> Vec<(String, Request, Option<u16>)> {
     let document = &world.document;
     let plain = world.plain(operation);
     let mut all = Vec::new();
@@ -336,8 +337,8 @@ fn against(world: &World, operation: Operation<'_>) -> Vec<(String, Request, Opt
 }
 
 fn bodies(document: &Document, body: &Body<'_>) -> Vec<(String, Vec<u8>)> {
-    let sound = least(document, body.schema).to_string();
-    let mut all: Vec<(String, Vec<u8>)> = spoiled(document, body.schema)
+    let valid_request = smallest_value(document, body.schema).to_string();
+    let mut all: Vec<(String, Vec<u8>)> = invalid_values(document, body.schema)
         .into_iter()
         .map(|(what, value)| (what, value.to_string().into_bytes()))
         .collect();
@@ -347,7 +348,7 @@ fn bodies(document: &Document, body: &Body<'_>) -> Vec<(String, Vec<u8>)> {
         ("not UTF-8", b"{\"Name\":\"\xff\xfe\"}".to_vec()),
         ("too deep", [vec![b'['; deep], vec![b']'; deep]].concat()),
         ("too deep within", [b"{\"x\":".repeat(deep), b"1".to_vec(), vec![b'}'; deep]].concat()),
-        ("cut off", sound.as_bytes()[..sound.len() - 1].to_vec()),
+        ("cut off", valid_request.as_bytes()[..valid_request.len() - 1].to_vec()),
     ] {
         all.push((what.to_owned(), bytes));
     }
@@ -361,24 +362,24 @@ fn bodies(document: &Document, body: &Body<'_>) -> Vec<(String, Vec<u8>)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_odd_never_is_the_agents_fault() {
     let world = World::new().await;
-    let mut asked = 0;
-    let mut complaints = Complaints::default();
+    let mut requests = 0;
+    let mut failures = Failures::default();
     for operation in world.document.operations().filter(|operation| operation.id() != "putAgentLeave") {
-        let spared = SPARED.contains(&operation.id());
-        for (what, request, param) in odd(&world, operation) {
+        let spared = DISRUPTIVE.contains(&operation.id());
+        for (what, request, param) in unusual_requests(&world, operation) {
             // An operation that must not be carried out is sent only with values that are certainly refused.
             if spared && param.is_none_or(|param| param.refused.is_none()) {
                 continue;
             }
-            let answer = world.ask(&what, &request).await;
+            let answer = world.send(&what, &request).await;
             let declared =
                 operation.declares(answer.status) || param.and_then(|param| param.refused) == Some(answer.status);
-            let told = || format!("{}: {what}: {} {}", world.told(&request), answer.status, answer.text());
-            complaints.add(answer.status >= 500 && !declared, told);
-            asked += 1;
+            let message = || format!("{}: {what}: {} {}", world.describe(&request), answer.status, answer.text());
+            failures.add(answer.status >= 500 && !declared, message);
+            requests += 1;
         }
     }
-    assert!(asked > 1000, "{asked} requests");
+    assert!(requests > 1000, "{requests} requests");
     // A query string that cannot be parsed is answered as Consul does, whatever the path.
     for query in ["a=%", "a=%zz", "a=1;b=2"] {
         assert_eq!(
@@ -390,7 +391,7 @@ async fn what_is_odd_never_is_the_agents_fault() {
 }
 
 /// Requests that may be served or refused: with long, repeated, unknown or non-UTF-8 values.
-fn odd<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(String, Request, Option<Param<'w>>)> {
+fn unusual_requests<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(String, Request, Option<Param<'w>>)> {
     let mut plain = world.plain(operation);
     let waits = operation.params().any(|param| param.name == "wait");
     if waits {
@@ -404,7 +405,7 @@ fn odd<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(String, Request, 
     };
     let mut all = Vec::new();
     for param in operation.params() {
-        let sound = text_of(least(&world.document, param.schema));
+        let valid_request = text_of(smallest_value(&world.document, param.schema));
         for length in LONG {
             let long = vec![b'7'; length];
             let request =
@@ -417,9 +418,9 @@ fn odd<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(String, Request, 
             }
             continue;
         }
-        all.push((format!("{} twice", param.name), with(param.name, &[&sound, &sound]), Some(param)));
-        all.push((format!("{} twice, then odd", param.name), with(param.name, &[&sound, b"?!"]), Some(param)));
-        all.push((format!("{} is odd first", param.name), with(param.name, &[b"?!", &sound]), Some(param)));
+        all.push((format!("{} twice", param.name), with(param.name, &[&valid_request, &valid_request]), Some(param)));
+        all.push((format!("{} twice, then odd", param.name), with(param.name, &[&valid_request, b"?!"]), Some(param)));
+        all.push((format!("{} is odd first", param.name), with(param.name, &[b"?!", &valid_request]), Some(param)));
         all.push((format!("{} is no UTF-8", param.name), with(param.name, &[b"\xff\xfe"]), Some(param)));
         all.push((format!("{} is empty", param.name), with(param.name, &[b""]), Some(param)));
         all.push((format!("without {}", param.name), with(param.name, &[]), Some(param)));

@@ -20,7 +20,7 @@ pub fn fits(document: &Document, schema: &Value, value: &Value) -> Result<(), St
     let schema = document.resolve(schema);
     let Some(rules) = schema.as_object() else { return Ok(()) };
     for (rule, wanted) in rules {
-        let kept = match rule.as_str() {
+        let holds = match rule.as_str() {
             "type" => is_of(wanted, value),
             "enum" => wanted.as_array().unwrap().contains(value),
             "const" => wanted == value,
@@ -62,7 +62,7 @@ pub fn fits(document: &Document, schema: &Value, value: &Value) -> Result<(), St
             remark if REMARKS.contains(&remark) => true,
             unknown => panic!("this validator does not know {unknown:?}"),
         };
-        if !kept {
+        if !holds {
             return Err(format!(": {value} is against {rule} {wanted}"));
         }
     }
@@ -107,13 +107,13 @@ pub fn fits_text(document: &Document, schema: &Value, text: &str) -> bool {
 }
 
 /// Generates values, partly from ids in earlier answers.
-pub struct Maker<'d> {
+pub struct Generator<'d> {
     pub document: &'d Document,
     pub rng: Rng,
     pub ids: &'d [String],
 }
 
-impl Maker<'_> {
+impl Generator<'_> {
     pub fn one_in(&mut self, sides: u64) -> bool {
         self.rng.below(sides) == 0
     }
@@ -211,7 +211,7 @@ fn requires(schema: &Value, name: &str) -> bool {
 }
 
 /// The smallest valid value.
-pub fn least(document: &Document, schema: &Value) -> Value {
+pub fn smallest_value(document: &Document, schema: &Value) -> Value {
     let schema = document.resolve(schema);
     if let Some(example) = schema["examples"].as_array().filter(|_| schema["type"] != "object") {
         return example[0].clone();
@@ -220,7 +220,7 @@ pub fn least(document: &Document, schema: &Value) -> Value {
         return words[0].clone();
     }
     if let Some(branches) = schema["anyOf"].as_array().or_else(|| schema["oneOf"].as_array()) {
-        return least(document, &branches[0]);
+        return smallest_value(document, &branches[0]);
     }
     match schema["type"].as_str().or_else(|| schema["type"][0].as_str()) {
         Some("boolean") => json!(false),
@@ -230,19 +230,19 @@ pub fn least(document: &Document, schema: &Value) -> Value {
         Some("string") => json!("a"),
         Some("array") => {
             let count = schema["minItems"].as_u64().unwrap_or(0);
-            (0..count).map(|_| least(document, &schema["items"])).collect()
+            (0..count).map(|_| smallest_value(document, &schema["items"])).collect()
         }
         Some("object") => {
             let fields = schema["properties"].as_object().into_iter().flatten();
             let required = fields.filter(|(name, _)| requires(schema, name));
-            required.map(|(name, field)| (name.clone(), least(document, field))).collect::<Map<_, _>>().into()
+            required.map(|(name, field)| (name.clone(), smallest_value(document, field))).collect::<Map<_, _>>().into()
         }
         _ => Value::Null,
     }
 }
 
 /// Values with one invalid part each, and the name of that part.
-pub fn spoiled(document: &Document, schema: &Value) -> Vec<(String, Value)> {
+pub fn invalid_values(document: &Document, schema: &Value) -> Vec<(String, Value)> {
     let schema = document.resolve(schema);
     let candidates = [
         NOTHING,
@@ -260,11 +260,11 @@ pub fn spoiled(document: &Document, schema: &Value) -> Vec<(String, Value)> {
     let unfit = candidates.into_iter().filter(|value| fits(document, schema, value).is_err());
     let mut found: Vec<(String, Value)> = unfit.map(|value| (String::new(), value)).collect();
     for branch in schema["anyOf"].as_array().into_iter().flatten() {
-        found.extend(spoiled(document, branch).into_iter().filter(|(place, _)| !place.is_empty()));
+        found.extend(invalid_values(document, branch).into_iter().filter(|(place, _)| !place.is_empty()));
     }
-    let whole = least(document, schema);
+    let whole = smallest_value(document, schema);
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-        for (place, value) in spoiled(document, field) {
+        for (place, value) in invalid_values(document, field) {
             let mut whole = whole.clone();
             whole[name] = value;
             found.push((format!(".{name}{place}"), whole));
@@ -276,11 +276,11 @@ pub fn spoiled(document: &Document, schema: &Value) -> Vec<(String, Value)> {
         }
     }
     if schema["additionalProperties"].is_object() {
-        let of_field = spoiled(document, &schema["additionalProperties"]);
+        let of_field = invalid_values(document, &schema["additionalProperties"]);
         found.extend(of_field.into_iter().map(|(place, value)| (format!(".*{place}"), json!({"k": value}))));
     }
     if schema["items"].is_object() {
-        let of_item = spoiled(document, &schema["items"]);
+        let of_item = invalid_values(document, &schema["items"]);
         found.extend(of_item.into_iter().map(|(place, value)| (format!("[0]{place}"), json!([value]))));
     }
     found.retain(|(_, value)| fits(document, schema, value).is_err());

@@ -15,7 +15,7 @@ use crate::cluster::{Agent, Cluster, skipped, until};
 use serde_json::{Value, json};
 use std::path::Path;
 
-const DESK: (u32, u32) = (1280, 900);
+const DESKTOP_SIZE: (u32, u32) = (1280, 900);
 const MANAGEMENT: &str = "5f0c1a52-0000-4000-8000-000000000001";
 const READ_ONLY: &str = "5f0c1a52-0000-4000-8000-000000000002";
 
@@ -38,7 +38,7 @@ fn browser(cluster: &Cluster) -> Option<Browser> {
     if axe().is_none() {
         skipped("the accessibility audit: axe-core is not installed; run .ci/ui");
     }
-    browser.look(DESK, false);
+    browser.set_viewport(DESKTOP_SIZE, false);
     Some(browser)
 }
 
@@ -55,11 +55,13 @@ fn inspect(browser: &mut Browser, name: &str, text: &str) {
     }
     let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
     std::fs::create_dir_all(&pictures).unwrap();
-    for (look, size, dark) in [("phone", (320, 720), true), ("dark", DESK, true), ("light", DESK, false)] {
-        browser.look(size, dark);
-        browser.picture(&pictures.join(format!("{name}-{look}.png")));
+    for (look, size, dark) in
+        [("phone", (320, 720), true), ("dark", DESKTOP_SIZE, true), ("light", DESKTOP_SIZE, false)]
+    {
+        browser.set_viewport(size, dark);
+        browser.screenshot(&pictures.join(format!("{name}-{look}.png")));
         browser.until(&format!("document.documentElement.scrollWidth <= {}", size.0));
-        if axe.is_some() && size == DESK {
+        if axe.is_some() && size == DESKTOP_SIZE {
             assert_eq!(browser.value(AUDIT), json!([]), "{name}, {look}");
         }
     }

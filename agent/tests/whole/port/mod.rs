@@ -25,7 +25,7 @@ const DB1: Uuid = Uuid::from_u128(0xdb1);
 async fn cluster(servers: u8) -> (Secure, Agent) {
     let secure = Secure::new(servers).await;
     let node = json!({"ID": DB1, "Node": "db1", "Address": "127.0.0.99", "Service": {"Service": SECRET}});
-    secure.order("PUT", "/v1/catalog/register", node).await;
+    secure.admin_request("PUT", "/v1/catalog/register", node).await;
     let client = secure.client(9, "web1").await;
     (secure, client)
 }
@@ -120,7 +120,7 @@ async fn a_node_is_read_by_its_own_certificate_or_by_a_token() {
     assert!(shows(&port, db1(), "", SECRET).await);
 
     let query = json!({"Name": "public", "Token": secure.root, "Service": {"Service": SECRET, "Tags": ["public"]}});
-    secure.order("POST", "/v1/query", query).await;
+    secure.admin_request("POST", "/v1/query", query).await;
     assert!(!shows(&port, Scope::Prepared("public".to_owned()), "", "db1").await, "the query leaves this instance out");
 }
 
@@ -144,9 +144,10 @@ async fn a_connection_ends_with_its_certificate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_without_a_token_add_nothing_to_the_log_and_learn_nothing_from_errors() {
     let (secure, client) = cluster(1).await;
-    let anonymous = async |method: &str, path: &str, body: Value| secure.ask(&client, "", method, path, body).await;
+    let anonymous =
+        async |method: &str, path: &str, body: Value| secure.send_request(&client, "", method, path, body).await;
     let index = async || {
-        let raft = secure.order("GET", "/v1/operator/raft/configuration", Value::Null).await;
+        let raft = secure.admin_request("GET", "/v1/operator/raft/configuration", Value::Null).await;
         serde_json::from_str::<Value>(&raft).unwrap()["Index"].as_u64().unwrap()
     };
     let query = json!({"Session": DB1, "Service": {"Service": "web"}});
@@ -167,7 +168,7 @@ async fn callers_without_a_token_add_nothing_to_the_log_and_learn_nothing_from_e
         assert!(index().await - before < 30, "{method} {path}");
     }
 
-    secure.order("PUT", &format!("/v1/kv/{SECRET}"), json!(1)).await;
+    secure.admin_request("PUT", &format!("/v1/kv/{SECRET}"), json!(1)).await;
     let probes = async |name: &str| {
         let check = json!({"Node": "db1", "SkipNodeUpdate": true, "Check": {"Name": "c", "ServiceID": name}});
         let mut responses = vec![anonymous("PUT", "/v1/catalog/register", check).await];

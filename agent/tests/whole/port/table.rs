@@ -143,7 +143,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
 
 async fn service_certificate(secure: &Secure) -> Vec<u8> {
     let leaf: Value =
-        serde_json::from_str(&secure.order("GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await).unwrap();
+        serde_json::from_str(&secure.admin_request("GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await).unwrap();
     ["CertPEM", "PrivateKeyPEM"].map(|field| leaf[field].as_str().unwrap()).concat().into()
 }
 

@@ -5,7 +5,7 @@ mod servers;
 mod supervision;
 mod traffic;
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, until};
+use crate::cluster::{Agent, Cluster, LICTOR, send_request, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -81,7 +81,8 @@ impl Drop for Sidecar {
 
 /// The catalog's instances of a service, each as `passing`, `critical` or `maintenance`, sorted.
 async fn states(cluster: &Cluster, agent: &Agent, token: &str, service: &str) -> Vec<&'static str> {
-    let (_, body) = ask(cluster, agent, token, "GET", &format!("/v1/health/service/{service}"), &Value::Null).await;
+    let (_, body) =
+        send_request(cluster, agent, token, "GET", &format!("/v1/health/service/{service}"), &Value::Null).await;
     let Ok(instances) = serde_json::from_str::<Vec<Value>>(&body) else { return vec!["unknown"] };
     let state = |instance: &Value| {
         let checks = instance["Checks"].as_array().unwrap();

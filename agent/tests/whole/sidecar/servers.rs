@@ -41,7 +41,8 @@ async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced(
     let agent = secure.client(11, "a").await;
     let reader = secure.token("reader", RULES).await;
     let cluster = &secure.cluster;
-    let token = secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
+    let token =
+        secure.admin_request("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
     let token: Value = serde_json::from_str(&token).unwrap();
     write(&cluster.dir.join("token"), token["SecretID"].as_str().unwrap());
     write(&cluster.dir.join("web.py"), APPLICATION);
@@ -62,7 +63,9 @@ async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced(
     old[0].logs("the last token stays in use").await;
     write(&cluster.dir.join("token"), &secure.service_token("web").await);
     old[0].logs("has a new token").await;
-    secure.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+    secure
+        .admin_request("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null)
+        .await;
     let mut new = Vec::new();
     for (mut old, host) in old.into_iter().zip([23, 24]) {
         new.push(server(&secure, &at(&agent), host));

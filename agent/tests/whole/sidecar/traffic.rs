@@ -190,7 +190,7 @@ async fn an_embedded_agent_joins_by_invitation_and_leaves_with_the_program() {
         sidecar.signal(SIGTERM);
         sidecar.exit_code().await;
         web_becomes(&secure, &[]).await;
-        let members = async || secure.order("GET", "/v1/catalog/nodes", json!(null)).await;
+        let members = async || secure.admin_request("GET", "/v1/catalog/nodes", json!(null)).await;
         until("the node's removal", async || (!members().await.contains("pod")).then_some(())).await;
     }
 }

@@ -69,7 +69,7 @@ async fn an_exposed_check_passes_once_the_proxy_runs() {
     let check = json!({"Name": "alive", "ServiceID": "web", "HTTP": url, "Interval": "200ms", "Status": "passing"});
     mesh.secure.put(&mesh.a, &token, "/v1/agent/check/register", check).await;
     let check_is = async |status: &str| {
-        let (_, checks) = mesh.secure.ask(&mesh.a, &token, "GET", "/v1/agent/checks", Value::Null).await;
+        let (_, checks) = mesh.secure.send_request(&mesh.a, &token, "GET", "/v1/agent/checks", Value::Null).await;
         Some(serde_json::from_str::<Value>(&checks).unwrap()["alive"].take()).filter(|one| one["Status"] == status)
     };
     until("a failure without the proxy", async || check_is("critical").await).await;

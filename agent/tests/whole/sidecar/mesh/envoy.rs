@@ -83,7 +83,7 @@ async fn the_built_in_proxy_connects_to_envoy_sidecars_and_gateways() {
     // A terminating gateway finds the service by the SNI.
     let service = json!({"Service": "legacy", "Port": echo_server().await});
     let external = json!({"Node": "external", "Address": "127.0.0.1", "Service": service});
-    mesh.secure.order("PUT", "/v1/catalog/register", external).await;
+    mesh.secure.admin_request("PUT", "/v1/catalog/register", external).await;
     mesh.write(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "legacy"}]})).await;
     let rules = r#"service "out" { policy = "write" } service "legacy" { policy = "write" } node_prefix "" { policy = "read" }"#;
     let token = mesh.secure.token("out", rules).await;

@@ -15,7 +15,7 @@ async fn connections_need_an_intention_and_both_identities() {
     let service =
         json!({"Kind": "connect-proxy", "Service": "p", "Port": 21000, "Proxy": {"DestinationServiceName": "vault"}});
     mesh.secure
-        .order("PUT", "/v1/catalog/register", json!({"Node": "x", "Address": mesh.ip(21), "Service": service}))
+        .admin_request("PUT", "/v1/catalog/register", json!({"Node": "x", "Address": mesh.ip(21), "Service": service}))
         .await;
     let web = mesh.sidecar(&mesh.a, "web", CLIENT, "-upstream=db:9000 -upstream=vault:9001").await;
     until("a denial", async || {
@@ -98,7 +98,7 @@ async fn requests_need_a_permission_and_a_certificate_of_the_mesh() {
     assert!(client().build().unwrap().get(&url).send().await.is_err());
     assert!(with(&mesh.secure.certificate("-client")).get(&url).send().await.is_err());
     // A program with a certificate of its own needs no proxy.
-    let leaf = mesh.secure.order("GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await;
+    let leaf = mesh.secure.admin_request("GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await;
     let leaf: Value = serde_json::from_str(&leaf).unwrap();
     let pem = ["CertPEM", "PrivateKeyPEM"].map(|key| leaf[key].as_str().unwrap()).join("\n");
     let response = with(pem.as_bytes()).get(&url).send().await.unwrap();

@@ -55,12 +55,13 @@ impl Mesh {
     }
 
     async fn token(&self, service: &str) -> String {
-        let token = self.secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]}));
+        let token =
+            self.secure.admin_request("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]}));
         serde_json::from_str::<Value>(&token.await).unwrap()["SecretID"].as_str().unwrap().to_owned()
     }
 
     async fn write(&self, entry: Value) {
-        self.secure.order("PUT", "/v1/config", entry).await;
+        self.secure.admin_request("PUT", "/v1/config", entry).await;
     }
 
     async fn protocol(&self, service: &str, protocol: &str) {

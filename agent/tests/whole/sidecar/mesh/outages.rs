@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 async fn is_rotated(mesh: &Mesh, agent: &Agent, service: &str, proxy: SocketAddr) {
     let path = format!("/v1/agent/connect/ca/leaf/{service}");
     until("a leaf of the new root", async || {
-        let (_, leaf) = mesh.secure.ask(agent, &mesh.secure.root, "GET", &path, Value::Null).await;
+        let (_, leaf) = mesh.secure.send_request(agent, &mesh.secure.root, "GET", &path, Value::Null).await;
         let leaf: Value = serde_json::from_str(&leaf).ok()?;
         let chain = lictor_pki::certificates(leaf["CertPEM"].as_str()?.as_bytes());
         let pem = [leaf["CertPEM"].as_str()?, leaf["PrivateKeyPEM"].as_str()?].join("\n");
