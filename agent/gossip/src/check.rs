@@ -161,7 +161,8 @@ impl Gossip {
     /// Random probes take long to find the last of many failures. So once there are two, each agent checks the members
     /// whose IDs follow its own.
     pub(super) fn sweep(&mut self, now: Instant) {
-        if now < self.next_sweep || self.suspicions.values().filter(|one| one.is_confirmed()).nth(1).is_none() {
+        let confirmed = self.suspicions.values().filter(|suspicion| suspicion.is_confirmed());
+        if now < self.next_sweep || confirmed.take(2).count() < 2 {
             return;
         }
         self.next_sweep = now + self.config.probe_period.saturating_mul(SWEEP_PERIODS);

@@ -157,7 +157,7 @@ impl Gossip {
                 SuspectMessage { identity: suspicion.identity, incarnation: suspicion.incarnation, from: self.meta.id };
             wire::append(&mut payload, &wire::write(&Item::Suspect(message)), size_max);
         }
-        if let Some(coordinate) = self.coordinate().filter(|_| is_ack) {
+        if is_ack && let Some(coordinate) = self.coordinate() {
             wire::append(&mut payload, &wire::write(&Item::Coordinate(coordinate)), size_max);
         }
         if is_ack && let Some(digest) = self.digest(now) {
@@ -467,8 +467,9 @@ impl Gossip {
         }
         // Large clusters detect failures early by extra checks. Their timeout is too short for a WAN, and for an agent
         // with poor local health.
-        if let Some(early) =
-            early.filter(|_| is_new && self.probing.scale_timeout(self.config.probe_timeout) < CHECK_TIME)
+        if let Some(early) = early
+            && is_new
+            && self.probing.scale_timeout(self.config.probe_timeout) < CHECK_TIME
         {
             if from == self.meta.id {
                 self.timers.set(now.max(early - CHECK_TIME), Task::ExitCheck(identity, incarnation));

@@ -118,7 +118,9 @@ impl Move {
         for (reply, slot) in replies {
             let mut slot = lock(&slot);
             slot.0 = Some(reply);
-            slot.1.take().into_iter().for_each(Waker::wake);
+            if let Some(waker) = slot.1.take() {
+                waker.wake();
+            }
         }
         (0..3).for_each(|server| self.lictor.poll_woken(server));
         self.lictor.run(10 * MS);
@@ -195,7 +197,9 @@ impl Move {
         CLIENTS
             .iter()
             .for_each(|client| _ = consul.call(*client, Put, "/v1/agent/service/register", r#"{"Name": "web"}"#));
-        [&mut consul, &mut lictor].into_iter().for_each(|world| world.run(15 * SECOND));
+        for world in [&mut consul, &mut lictor] {
+            world.run(15 * SECOND);
+        }
         assert!(lictor.restore_backup(0, store(&consul).without_staging()));
         let (delayed, served, writes) = Default::default();
         let mut this = Self {
@@ -249,7 +253,9 @@ fn a_move_under_faults_loses_no_write_and_no_lock() {
         println!("seed {seed}");
         let mut all = Move::start(seed);
         let finish = |all: &mut Move| all.request(3, Put, &format!("{BRIDGE}/finish"), &Value::Null);
-        CLIENTS.into_iter().for_each(|client| all.await_mirror(client, false));
+        for client in CLIENTS {
+            all.await_mirror(client, false);
+        }
         [(4, true), (3, true), (4, false)]
             .into_iter()
             .for_each(|(client, to_lictor)| all.move_client(client, to_lictor));

@@ -169,10 +169,14 @@ fn one_isolated_monitor_changes_nothing_and_a_majority_does() {
         set(&world, &[EXTERNAL, &address(8)]);
         assert!(world.run_until(30 * SECOND, |world| world.offered().len() == 5));
         // When monitors reach no instance, all count as reachable.
-        monitors.into_iter().for_each(|node| world.monitor(node, |to| to == EXTERNAL));
+        for node in monitors {
+            world.monitor(node, |to| to == EXTERNAL);
+        }
         assert!(!world.run_until(15 * SECOND, |world| world.offered().len() < 5));
         assert_eq!(world.offered().len(), 7);
-        monitors.into_iter().for_each(|node| world.monitor(node, |to| to != address(8)));
+        for node in monitors {
+            world.monitor(node, |to| to != address(8));
+        }
         world.run(60 * SECOND);
         world.assert_steady();
         assert_eq!(world.offered().len(), 6);

@@ -339,7 +339,9 @@ impl Network {
     /// `retry_join` leads to one machine of the other cluster, and to nothing else.
     fn reuse_in_outage(&mut self) {
         let [server, other] = [self.any(&self.servers(0)), self.any(&self.machines(1))];
-        self.servers(0).into_iter().for_each(|server| self.world.crash(server, true));
+        for server in self.servers(0) {
+            self.world.crash(server, true);
+        }
         self.swap(server, other);
         self.start(other);
         self.run_up_to(40);
@@ -428,7 +430,9 @@ fn client_agents_follow_a_restored_cluster_however_they_have_joined() {
             }
             network.restore(0, backup.clone(), origin);
             network.world.run(2 * INTERVAL);
-            clients.into_iter().for_each(|client| network.assert_reads_owner(client));
+            for client in clients {
+                network.assert_reads_owner(client);
+            }
         }
     });
 }
@@ -442,7 +446,9 @@ fn a_stale_entry_of_retry_join_leads_no_agent_into_a_copy_for_staging() {
         network.world.hosts.entry(NAMES[0].to_owned()).or_default().push(stale);
         let backup = network.store(1).expect("a leader").to_backup();
         network.restore(1, backup, network.origin(0, true));
-        network.servers(0).into_iter().for_each(|server| network.world.crash(server, true));
+        for server in network.servers(0) {
+            network.world.crash(server, true);
+        }
         network.world.run(3 * INTERVAL);
         assert_eq!(network.world.nodes[client].lineage, network.world.nodes[0].lineage, "{}", network.context);
     });

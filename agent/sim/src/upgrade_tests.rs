@@ -31,7 +31,9 @@ fn restart(world: &mut World, server: usize, level: Option<u32>) {
 
 fn upgraded(algorithm: Algorithm, seed: u64) -> World {
     let mut world = cluster(algorithm, seed, Some(PREVIOUS));
-    SERVERS.into_iter().for_each(|server| restart(&mut world, server, None));
+    for server in SERVERS {
+        restart(&mut world, server, None);
+    }
     world
 }
 
@@ -81,8 +83,12 @@ fn a_hold_outlasts_restarts_and_its_servers_until_the_upgrade_is_finished() {
     each_seed(1, |algorithm, seed| {
         let mut world = upgraded(algorithm, seed);
         assert_eq!(request(&mut world, Method::Put, "/hold").unwrap()["Held"], true);
-        SERVERS.into_iter().for_each(|server| world.crash(server, true));
-        SERVERS.into_iter().for_each(|server| world.start(server));
+        for server in SERVERS {
+            world.crash(server, true);
+        }
+        for server in SERVERS {
+            world.start(server);
+        }
         for server in SERVERS {
             world.run(30 * SECOND);
             world.crash(server, true);

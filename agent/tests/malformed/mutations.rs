@@ -45,22 +45,29 @@ fn damaged(bytes: &mut Vec<u8>, damage: &Damage, all: &[Vec<u8>]) {
         Damage::Truncate(at) => bytes.truncate(place(at)),
         Damage::Set(at, byte) => {
             let at = place(at);
-            bytes.get_mut(at).into_iter().for_each(|found| *found = *byte);
+            if let Some(found) = bytes.get_mut(at) {
+                *found = *byte;
+            }
         }
         Damage::Flip(at, bit) => {
             let at = place(at);
-            bytes.get_mut(at).into_iter().for_each(|found| *found ^= 1 << bit);
+            if let Some(found) = bytes.get_mut(at) {
+                *found ^= 1 << bit;
+            }
         }
-        Damage::Remove(at) => drop(bytes.drain(place(at)..(place(at) + 1).min(bytes.len()))),
+        Damage::Remove(at) => {
+            bytes.drain(place(at)..(place(at) + 1).min(bytes.len()));
+        }
         Damage::Insert(at, byte) => bytes.insert(place(at), *byte),
         Damage::Number(at, number) => {
             let at = place(at);
             bytes.splice(at..(at + 4).min(bytes.len()), number.to_be_bytes());
         }
         Damage::Repeat(from, to) => {
-            let (from, to) = (place(from).min(place(to)), place(from).max(place(to)));
-            let piece = bytes[from..to].to_vec();
-            bytes.splice(to..to, piece);
+            let start = place(from).min(place(to));
+            let end = place(from).max(place(to));
+            let piece = bytes[start..end].to_vec();
+            bytes.splice(end..end, piece);
         }
         Damage::Splice(at, other, from) => {
             let at = place(at);

@@ -115,12 +115,16 @@ async fn harmless_signals_do_not_end_an_agent_during_or_after_its_start() {
     nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let agent = cluster.agent(1, "dev", &["-dev", &format!("-config-file={}", path.display())]);
     let pipe = until("a reader", async || tokio::net::unix::pipe::OpenOptions::new().open_sender(&path).ok()).await;
-    signals.into_iter().for_each(|signal| agent.signal(signal));
+    for signal in signals {
+        agent.signal(signal);
+    }
     std::fs::remove_file(&path).unwrap();
     write(&path, "");
     drop(pipe);
     cluster.up(&agent).await;
-    signals.into_iter().for_each(|signal| agent.signal(signal));
+    for signal in signals {
+        agent.signal(signal);
+    }
     until("a reload", async || agent.log().contains("configuration reloaded").then_some(())).await;
     cluster.up(&agent).await;
 }

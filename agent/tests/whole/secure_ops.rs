@@ -104,7 +104,8 @@ async fn the_ca_is_replaced_in_three_steps() {
     let operator = secure.folder.join("operator");
     assert!(Command::new(LICTOR).args(["tls", "ca", "create"]).current_dir(new).output().unwrap().status.success());
     let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
-    let (ca, key) = ("consul-agent-ca.pem", "consul-agent-ca-key.pem");
+    let ca = "consul-agent-ca.pem";
+    let key = "consul-agent-ca-key.pem";
     let steps = [(ca, read(&operator, ca) + &read(new, ca)), (key, read(new, key)), (ca, read(new, ca))];
     for (host, (file, content)) in (4..).zip(steps) {
         write(&operator.join(file), &content);

@@ -26,13 +26,7 @@ fn acl(tokens: &str) -> String {
 }
 
 /// The body of the first response with this status that contains the text.
-async fn await_response(
-    cluster: &Cluster,
-    agent: &Agent,
-    token: &str,
-    path: &str,
-    (status, text): (u16, &str),
-) -> String {
+async fn await_response(cluster: &Cluster, agent: &Agent, token: &str, path: &str, status: u16, text: &str) -> String {
     cluster.up(agent).await;
     until(&format!("{status} {text} at {path}"), async || {
         let response = send_request(cluster, agent, token, "GET", path, &Value::Null).await;
@@ -53,7 +47,7 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
     let home = server(&cluster, 1, "");
     let away = server(&cluster, 11, &joins(&cluster));
     let client = cluster.agent(4, "client", &[&format!("-retry-join={}", home.ip)]);
-    await_response(&cluster, &client, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
+    await_response(&cluster, &client, "", "/v1/catalog/nodes?dc=dc2", 200, "server11").await;
     let web = json!({"Datacenter": "dc2", "Node": "far", "Address": "192.0.2.7", "Service": {"Service": "web"}});
     put(&cluster, &client, "/v1/catalog/register", web).await;
     let look_up = async |name| dig::resolve(client.ip, name, RecordType::A).await;
@@ -93,11 +87,11 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
         (usage.status().as_u16(), &usage.headers()["x-lictor-missing-datacenters"]),
         (200, &"dc2".parse().unwrap())
     );
-    await_response(&cluster, &client, "", "/v1/catalog/datacenters", (200, r#"["dc1","dc2"]"#)).await;
+    await_response(&cluster, &client, "", "/v1/catalog/datacenters", 200, r#"["dc1","dc2"]"#).await;
     until("the trouble", async || lictor(Some(&client), &["troubles"]).1.contains("dc2").then_some(())).await;
 
     away.signal(Signal::SIGCONT);
-    await_response(&cluster, &client, "", "/v1/kv/b?dc=dc2", (404, "")).await;
+    await_response(&cluster, &client, "", "/v1/kv/b?dc=dc2", 404, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,18 +99,18 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     let cluster = Cluster::new();
     let mut servers = [1, 11].map(|host| server(&cluster, host, r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==""#));
     for server in &servers {
-        await_response(&cluster, server, "", "/v1/catalog/nodes", (200, "server")).await;
+        await_response(&cluster, server, "", "/v1/catalog/nodes", 200, "server").await;
     }
     assert_eq!(lictor(Some(&servers[0]), &["join", "-wan", &servers[1].ip.to_string()]).0, 0);
     put(&cluster, &servers[0], "/v1/kv/far?dc=dc2", json!(1)).await;
     until("the file", async || servers.iter().all(|server| server.dir.join("wan-peers").exists()).then_some(())).await;
     servers.iter_mut().for_each(Agent::kill);
     servers[0].start();
-    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (500, "datacenter dc2 is unreachable")).await;
+    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", 500, "datacenter dc2 is unreachable").await;
     let key = "-install=AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     assert!(lictor(Some(&servers[0]), &["keyring", key]).2.contains("dc2"));
     servers[1].start();
-    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (200, "far")).await;
+    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", 200, "far").await;
 
     let file = cluster.dir.join("dc2.snap").display().to_string();
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "save", "-datacenter=dc2", &file]);
@@ -125,7 +119,7 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     assert!(content.contains("far") && content.contains("Datacenter   dc2"), "{content}");
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", "-datacenter=dc2", &file]);
     assert_eq!(code, 1, "{error}");
-    await_response(&cluster, &servers[0], "", "/v1/kv/far", (404, "")).await;
+    await_response(&cluster, &servers[0], "", "/v1/kv/far", 404, "").await;
     for (server, warning) in
         servers.iter().zip(["Warning: the snapshot is of datacenter dc2, and has replaced the data of dc1\n", ""])
     {
@@ -137,9 +131,9 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
 
     servers.iter_mut().for_each(Agent::kill);
     servers[0].start();
-    await_response(&cluster, &servers[0], "", "/v1/catalog/datacenters", (200, "dc2")).await;
+    await_response(&cluster, &servers[0], "", "/v1/catalog/datacenters", 200, "dc2").await;
     assert_eq!(lictor(Some(&servers[0]), &["force-leave", "-wan", "server11.dc2"]).0, 0);
-    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (500, "No path to datacenter")).await;
+    await_response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", 500, "No path to datacenter").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +141,7 @@ async fn a_server_starts_although_the_wan_port_is_taken() {
     let cluster = Cluster::new();
     let _taken = TcpListener::bind((cluster.ip(1), 8302)).unwrap();
     let server = server(&cluster, 1, "");
-    await_response(&cluster, &server, "", "/v1/catalog/nodes", (200, "server1")).await;
+    await_response(&cluster, &server, "", "/v1/catalog/nodes", 200, "server1").await;
     assert!(server.log().contains("this server reaches no other datacenter"), "{}", server.log());
     assert_eq!(lictor(Some(&server), &["join", "-wan", &cluster.ip(11).to_string()]).0, 1);
 }
@@ -157,7 +151,7 @@ async fn a_secondary_follows_a_restore_of_its_primary_and_signs_with_an_intermed
     let cluster = Cluster::new();
     let mut primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
     let mut secondary = server(&cluster, 11, &(acl(&format!(r#"replication = "{ROOT}""#)) + &joins(&cluster)));
-    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
     let file = cluster.dir.join("dc1.snap").display().to_string();
     let snapshot = |agent: &Agent, verb| lictor(Some(agent), &["snapshot", verb, &format!("-token={ROOT}"), &file]).0;
     assert_eq!(snapshot(&primary, "save"), 0);
@@ -167,29 +161,29 @@ async fn a_secondary_follows_a_restore_of_its_primary_and_signs_with_an_intermed
         put(&cluster, &secondary, "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
     let web = token["SecretID"].as_str().unwrap();
     let local = put(&cluster, &secondary, "/v1/acl/token", json!({"Local": true})).await;
-    await_response(&cluster, &primary, web, "/v1/acl/token/self", (200, web)).await;
-    await_response(&cluster, &primary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", (403, "")).await;
+    await_response(&cluster, &primary, web, "/v1/acl/token/self", 200, web).await;
+    await_response(&cluster, &primary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", 403, "").await;
 
     // Without the primary, also after a restart.
     let roots = "/v1/agent/connect/ca/roots";
     let expected: Value =
-        serde_json::from_str(&await_response(&cluster, &primary, web, roots, (200, "BEGIN")).await).unwrap();
-    await_response(&cluster, &secondary, web, roots, (200, expected["ActiveRootID"].as_str().unwrap())).await;
+        serde_json::from_str(&await_response(&cluster, &primary, web, roots, 200, "BEGIN").await).unwrap();
+    await_response(&cluster, &secondary, web, roots, 200, expected["ActiveRootID"].as_str().unwrap()).await;
     primary.kill();
     secondary.kill();
     secondary.start();
-    let leaf = await_response(&cluster, &secondary, web, "/v1/agent/connect/ca/leaf/web", (200, "BEGIN")).await;
+    let leaf = await_response(&cluster, &secondary, web, "/v1/agent/connect/ca/leaf/web", 200, "BEGIN").await;
     let leaf: Value = serde_json::from_str(&leaf).unwrap();
     let domain = expected["TrustDomain"].as_str().unwrap();
     assert_eq!(leaf["ServiceURI"], format!("spiffe://{domain}/ns/default/dc/dc2/svc/web"));
     assert_eq!(leaf["CertPEM"].as_str().unwrap().matches("BEGIN").count(), 2, "the leaf and the intermediate");
-    await_response(&cluster, &secondary, "", "/v1/acl/replication", (200, "LagSeconds")).await;
+    await_response(&cluster, &secondary, "", "/v1/acl/replication", 200, "LagSeconds").await;
 
     primary.start();
-    await_response(&cluster, &primary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    await_response(&cluster, &primary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
     assert_eq!(snapshot(&primary, "restore"), 0);
-    await_response(&cluster, &secondary, web, "/v1/acl/token/self", (403, "")).await;
-    await_response(&cluster, &secondary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", (200, "")).await;
+    await_response(&cluster, &secondary, web, "/v1/acl/token/self", 403, "").await;
+    await_response(&cluster, &secondary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", 200, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -199,18 +193,18 @@ async fn a_datacenter_with_its_own_entries_keeps_them_until_an_operator_starts_r
     let primary = server(&cluster, 1, config);
     let joining = server(&cluster, 11, config);
     for (server, name) in [(&primary, "shared"), (&joining, "own")] {
-        await_response(&cluster, server, "", "/v1/agent/connect/ca/roots", (200, "BEGIN")).await;
+        await_response(&cluster, server, "", "/v1/agent/connect/ca/roots", 200, "BEGIN").await;
         put(&cluster, server, "/v1/config", json!({"Kind": "service-defaults", "Name": name})).await;
     }
     put(&cluster, &joining, &format!("/v1/agent/join/{}?wan=1", primary.ip), Value::Null).await;
     let status = || lictor(Some(&joining), &["operator", "replication", "status"]).1;
     until("the conflict", async || status().contains(r#"service-defaults "own""#).then_some(())).await;
     until("the trouble", async || lictor(Some(&joining), &["troubles"]).1.contains("replication").then_some(())).await;
-    await_response(&cluster, &joining, "", "/v1/config/service-defaults/own", (200, "own")).await;
+    await_response(&cluster, &joining, "", "/v1/config/service-defaults/own", 200, "own").await;
 
     let (code, _, error) = lictor(Some(&joining), &["operator", "replication", "start"]);
     assert_eq!(code, 0, "{error}");
-    let entries = await_response(&cluster, &joining, "", "/v1/config/service-defaults", (200, "shared")).await;
+    let entries = await_response(&cluster, &joining, "", "/v1/config/service-defaults", 200, "shared").await;
     assert!(!entries.contains("own"), "{entries}");
     // Certificates from its own root stay valid.
     until("both roots", async || {
@@ -228,11 +222,11 @@ async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independen
     let mut secondary = server(&cluster, 11, &(joins(&cluster) + config));
     let entry = |name: &str| json!({"Kind": "service-defaults", "Name": name});
     let replication = |agent: &Agent, verb| lictor(Some(agent), &["operator", "replication", verb]);
-    await_response(&cluster, &secondary, "", "/v1/operator/replication", (200, r#""Running":true"#)).await;
+    await_response(&cluster, &secondary, "", "/v1/operator/replication", 200, r#""Running":true"#).await;
     put(&cluster, &primary, "/v1/config", entry("saved")).await;
     let file = cluster.dir.join("dc1.snap").display().to_string();
     assert_eq!(lictor(Some(&primary), &["snapshot", "save", &file]).0, 0);
-    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "saved")).await;
+    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "saved").await;
 
     primary.kill();
     std::fs::remove_dir_all(&primary.dir).unwrap();
@@ -240,27 +234,27 @@ async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independen
     cluster.up(&primary).await;
     let join = ["join", "-wan", &secondary.ip.to_string()];
     until("the join", async || (lictor(Some(&primary), &join).0 == 0).then_some(())).await;
-    await_response(&cluster, &secondary, "", "/v1/operator/replication", (200, r#"service-defaults \"saved\""#)).await;
-    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "saved")).await;
+    await_response(&cluster, &secondary, "", "/v1/operator/replication", 200, r#"service-defaults \"saved\""#).await;
+    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "saved").await;
     assert_eq!(lictor(Some(&primary), &["snapshot", "restore", &file]).0, 0);
     put(&cluster, &primary, "/v1/config", entry("restored")).await;
-    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "restored")).await;
+    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "restored").await;
 
     // The secondary's own backup makes the primary no secondary of itself.
     assert_eq!(lictor(Some(&secondary), &["snapshot", "save", &file]).0, 0);
     assert_eq!(lictor(Some(&primary), &["snapshot", "restore", &file]).0, 0);
     let write = async || cluster.put(&primary, "/v1/config", entry("again").to_string()).await.ok();
     until("a write in the primary", async || write().await.filter(|(status, _)| *status == 200)).await;
-    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "again")).await;
+    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "again").await;
 
     assert!(replication(&secondary, "stop").2.contains("would start again"));
     secondary.kill();
     let secondary = server(&cluster, 11, "");
     put(&cluster, &primary, "/v1/config", entry("later")).await;
-    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "later")).await;
+    await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "later").await;
     assert_eq!(replication(&secondary, "stop").0, 0);
     put(&cluster, &secondary, "/v1/config", entry("own")).await;
-    await_response(&cluster, &primary, "", "/v1/config/service-defaults/own", (404, "")).await;
+    await_response(&cluster, &primary, "", "/v1/config/service-defaults/own", 404, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -269,12 +263,12 @@ async fn a_secondary_without_acls_stores_no_token() {
     let _primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
     let config = format!(r#"primary_datacenter = "dc1" acl {{ tokens {{ replication = "{ROOT}" }} }} "#);
     let secondary = server(&cluster, 11, &(config + &joins(&cluster)));
-    let status = await_response(&cluster, &secondary, "", "/v1/operator/replication", (200, "but not here")).await;
+    let status = await_response(&cluster, &secondary, "", "/v1/operator/replication", 200, "but not here").await;
     assert!(status.contains(r#""Running":false"#), "{status}");
 }
 
 async fn trouble(cluster: &Cluster, agent: &Agent, text: &str) {
-    await_response(cluster, agent, ROOT, "/v1/health/troubles", (200, text)).await;
+    await_response(cluster, agent, ROOT, "/v1/health/troubles", 200, text).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -282,7 +276,7 @@ async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tok
     let cluster = Cluster::new();
     let mut primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
     let secondary = server(&cluster, 11, &(acl(&format!(r#"replication = "{ROOT}""#)) + &joins(&cluster)));
-    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
     let file = cluster.dir.join("dc1.snap").display().to_string();
     let snapshot = |agent: &Agent, verb| lictor(Some(agent), &["snapshot", verb, &format!("-token={ROOT}"), &file]);
     let revoked = put(&cluster, &secondary, "/v1/acl/token", json!({})).await;
@@ -293,14 +287,14 @@ async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tok
     assert_eq!((snapshot(&primary, "save").0, revoke().await), (0, 200));
     let later = put(&cluster, &secondary, "/v1/acl/token", json!({})).await;
     let later = later["SecretID"].as_str().unwrap();
-    await_response(&cluster, &secondary, later, "/v1/acl/token/self", (200, "")).await;
+    await_response(&cluster, &secondary, later, "/v1/acl/token/self", 200, "").await;
 
     primary.kill();
     std::fs::remove_dir_all(&primary.dir).unwrap();
     primary.start();
-    await_response(&cluster, &primary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    await_response(&cluster, &primary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
     assert_eq!(snapshot(&primary, "restore").0, 0);
-    await_response(&cluster, &secondary, later, "/v1/acl/token/self", (403, "")).await;
+    await_response(&cluster, &secondary, later, "/v1/acl/token/self", 403, "").await;
     trouble(&cluster, &secondary, accessor).await;
 
     assert_eq!(revoke().await, 200);
@@ -322,7 +316,7 @@ async fn a_failed_datacenter_is_known_after_gossip_has_forgotten_it() {
     let timing = r#"reconnect_timeout_wan = "1s" gossip_wan { probe_interval = "200ms" probe_timeout = "100ms" }"#;
     let mut home = server(&cluster, 1, timing);
     let mut away = server(&cluster, 11, &joins(&cluster));
-    await_response(&cluster, &home, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
+    await_response(&cluster, &home, "", "/v1/catalog/nodes?dc=dc2", 200, "server11").await;
     away.kill();
     until("the expiry", async || home.log().contains("has failed for longer than reconnect_timeout_wan").then_some(()))
         .await;

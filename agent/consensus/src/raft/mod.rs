@@ -121,7 +121,9 @@ impl Engine for Raft {
         if matches!(step, Ok(true)) {
             // The remaining errors, such as a peer that is no longer a member, are nothing that the sender could fix.
             let _ = self.node.step(message);
-            if let Some(peer) = self.node.raft.prs().get(from.0).filter(|_| self.ensure_leader().is_ok()) {
+            if self.ensure_leader().is_ok()
+                && let Some(peer) = self.node.raft.prs().get(from.0)
+            {
                 let matched = peer.matched;
                 self.node.mut_store().trailing.record_progress(from, matched);
             }

@@ -261,7 +261,7 @@ impl Raft {
         // the last one.
         let is_superseded = self.pending_batches.iter().any(|pending| pending.installed.is_some());
         let installed = done.into_iter().rev().find_map(|pending| pending.installed);
-        if let Some(snapshot) = installed.filter(|_| !is_superseded) {
+        if !is_superseded && let Some(snapshot) = installed {
             self.advance_applied(snapshot.index.0);
             self.delivered = self.delivered.max(snapshot.index.0);
             self.undelivered.push_front(Delivery::Snapshot(snapshot));

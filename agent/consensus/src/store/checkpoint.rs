@@ -31,7 +31,9 @@ impl LogStore {
 
     /// Commits what is staged, together with the part of `batch` that belongs in the database.
     fn checkpoint(&mut self, batch: &[Write], states: &States) -> Result<(), redb::Error> {
-        self.segments.as_mut().map_or(Ok(()), Segments::flush_provisionally)?;
+        if let Some(segments) = &mut self.segments {
+            segments.flush_provisionally()?;
+        }
         self.commit_to_database(batch, states, true)?;
         if let Some(segments) = &mut self.segments {
             segments.vote = None;
@@ -52,7 +54,10 @@ impl LogStore {
         if is_new || has_grown {
             self.checkpoint(&[], &States::new())?;
         }
-        Ok(self.segments.as_mut().map_or(Ok(()), |segments| segments.preallocate(segment_bytes))?)
+        if let Some(segments) = &mut self.segments {
+            segments.preallocate(segment_bytes)?;
+        }
+        Ok(())
     }
 
     /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.

@@ -65,7 +65,9 @@ pub fn log_segment(bytes: &[u8]) -> Verdict {
     for (_, frame) in content.frames {
         let again = ORIGIN.add_header(0, &frame.encode()).expect("it was read from a frame");
         assert_eq!(frame::scan(&again, ORIGIN, again.len() as u64).expect("valid").frames, [(0, frame.clone())]);
-        frame.suffixes.into_iter().for_each(|suffix| suffix.apply(&mut log));
+        for suffix in frame.suffixes {
+            suffix.apply(&mut log);
+        }
     }
     assert!(log.is_sorted_by(|earlier, later| earlier.0 < later.0));
     Ok(())

@@ -242,7 +242,9 @@ impl LogStore {
             None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
         };
         self.load_integrity(found)?;
-        replayed.map_or(Ok(()), |replayed| self.resume(replayed))?;
+        if let Some(replayed) = replayed {
+            self.resume(replayed)?;
+        }
         Ok(recovered)
     }
 

@@ -132,7 +132,9 @@ fn the_released_way_to_open_a_store_reads_both_formats_and_keeps_them() {
 fn segments_are_removed_once_a_snapshot_covers_them_and_no_peer_needs_them() {
     let scratch = Scratch::new("removed");
     let mut store = scratch.migrated();
-    [5..8, 8..11, 11..14].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+    for indexes in [5..8, 8..11, 11..14] {
+        write(&mut store, &[records(indexes, 2)]);
+    }
     write(&mut store, &[compact(12), Write::Forget(10)]);
     assert_eq!(scratch.numbers(), [2, 3, 4]);
     write(&mut store, &[Write::Forget(100)]);
@@ -160,7 +162,9 @@ fn a_missing_short_or_newer_segment_is_refused_by_name() {
     drop(scratch.migrated());
     let outdated = fs::read(scratch.database()).unwrap();
     let (mut store, _) = scratch.open().unwrap();
-    [5..8, 8..11, 11..12].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+    for indexes in [5..8, 8..11, 11..12] {
+        write(&mut store, &[records(indexes, 2)]);
+    }
     drop(store);
     for number in 1..=3 {
         let path = scratch.segment(number);
@@ -225,7 +229,9 @@ fn frames_that_became_zeros_are_missed() {
     for (kept, expected) in [(0, Integrity::Shortened), (700, Integrity::Shortened), (2000, Integrity::Torn)] {
         let scratch = Scratch::new("zeroed");
         let mut store = scratch.migrated();
-        [5..6, 6..7].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+        for indexes in [5..6, 6..7] {
+            write(&mut store, &[records(indexes, 2)]);
+        }
         store.has_failed = true;
         drop(store);
         let watermark = fs::read(scratch.0.join("watermark")).unwrap();

@@ -141,20 +141,30 @@ fn run_with_reconfigurations(seed: u64) {
                     FIVE.iter().partition(|id| **id == leader || world.rng.below(3) > 0);
                 let _ = world.engine(leader).change(&members(&voters, &learners));
             }
-            (4..=6, Some(leader)) => drop(world.engine(leader).transfer(crate::EngineId(any))),
+            (4..=6, Some(leader)) => {
+                let _ = world.engine(leader).transfer(crate::EngineId(any));
+            }
             (7, Some(leader)) => world.partition(&[&[leader, any]]),
             (8, Some(leader)) => world.crash(leader),
             (9, _) => world.crash(any),
             (10..=15, _) => world.cut.extend([(any, other)]),
             (16..=17, _) => world.cut.clear(),
-            (18..=25, _) => FIVE.into_iter().for_each(|id| world.start(id)),
-            _ if world.servers[&any].engine.is_some() => drop(world.request_read_index(any)),
+            (18..=25, _) => {
+                for id in FIVE {
+                    world.start(id);
+                }
+            }
+            _ if world.servers[&any].engine.is_some() => {
+                let _ = world.request_read_index(any);
+            }
             _ => {}
         }
     }
     world.cut.clear();
     world.loss_percent = 0;
-    FIVE.into_iter().for_each(|id| world.start(id));
+    for id in FIVE {
+        world.start(id);
+    }
     world.run(3_000);
     assert!(world.run_until(10_000, |world| settled(world) && caught_up(world, &FIVE)), "seed {seed}: no calm");
     world.assert_survived(&FIVE);

@@ -33,7 +33,9 @@ impl Content {
                 self.log.split_off(&records[0].0);
                 self.log.extend(records.iter().cloned());
             }
-            Write::Truncate(from) => drop(self.log.split_off(from)),
+            Write::Truncate(from) => {
+                self.log.split_off(from);
+            }
             Write::Vote { record, .. } => self.vote = Some(record.clone()),
             Write::Install(snapshot) => {
                 self.log.clear();

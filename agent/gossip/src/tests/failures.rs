@@ -13,7 +13,9 @@ fn detection(seed: u64, fail: impl Fn(&mut World, u16)) -> Duration {
     world.run(15);
     world.forget_events();
     let start = world.now;
-    LOST.into_iter().for_each(|n| fail(&mut world, n));
+    for n in LOST {
+        fail(&mut world, n);
+    }
     world.run(15);
     let transmits =
         Vec::from_iter(world.failures().into_iter().filter(|(_, at, _)| *at == address(1)).map(|(when, ..)| when));
@@ -54,7 +56,9 @@ fn a_firewall_between_two_of_three_racks_fails_only_the_members_that_have_ended(
         let rack = |first: u16| (first..=30).step_by(3).map(address);
         world.cuts = rack(1).flat_map(|a| rack(2).flat_map(move |b| [(a, b), (b, a)])).collect();
         world.refuses_tcp = seed % 2 == 0;
-        [3, 18].into_iter().for_each(|n| world.kill(n));
+        for n in [3, 18] {
+            world.kill(n);
+        }
         world.run(60);
         let failed = std::collections::BTreeSet::from_iter(world.failures().into_iter().map(|(.., name)| name));
         assert_eq!(failed, [name(3), name(18)].into(), "seed {seed}");

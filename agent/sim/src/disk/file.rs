@@ -76,8 +76,7 @@ impl File {
                     for sector in std::iter::once(head).chain(rest.chunks(SECTOR)) {
                         let reaches_disk =
                             at < complete_count || ((is_reordered || at == complete_count) && rng.below(2) == 0);
-                        if let Some(target) = self.synced.get_mut(start..start + sector.len()).filter(|_| reaches_disk)
-                        {
+                        if reaches_disk && let Some(target) = self.synced.get_mut(start..start + sector.len()) {
                             target.copy_from_slice(sector);
                         }
                         start += sector.len();

@@ -93,7 +93,9 @@ fn a_client_agent_authorizes_by_the_intentions_without_a_leader_and_never_withou
         let chain = world.answer(CLIENTS[1], Get, "/v1/discovery-chain/db?stale", "", 20 * SECOND);
         assert_eq!(chain.expect("a response").status, 200);
 
-        SERVERS.into_iter().for_each(|server| world.crash(server, false));
+        for server in SERVERS {
+            world.crash(server, false);
+        }
         assert_ne!(authorizes(&mut world, "api"), Some(true));
     });
 }

@@ -242,7 +242,9 @@ fn any_history_ends_as_a_fresh_start_does_and_a_restart_writes_nothing() {
                     sync.refresh();
                 }
                 1 => {}
-                _ => drop(sync.write()),
+                _ => {
+                    let _ = sync.write();
+                }
             }
         }
         sync.write();

@@ -36,7 +36,8 @@ fn every_field_has_a_row() {
 
 async fn check_rows(program: String) {
     let (mesh, client) = Mesh::with_client(program, 1).await;
-    let (api, web) = (mesh.service(&client, 20, "api", &[]).await, mesh.service(&client, 21, "web", &["api"]).await);
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let web = mesh.service(&client, 21, "web", &["api"]).await;
     mesh.intention("web", "*", json!({"Action": "allow"})).await;
     mesh.entry(json!({"Kind": "jwt-provider", "Name": "p", "JSONWebKeySet": {"Local": {"JWKS": "e30="}}})).await;
     let http = &mesh.secure.cluster.http;

@@ -25,7 +25,8 @@ fn tcp_proxy(cluster: &str) -> Value {
 async fn overrides_apply_with_tls_and_intentions() {
     let Some(program) = program() else { return };
     let (mesh, client) = Mesh::with_client(program, 1).await;
-    let (api, web) = (mesh.service(&client, 20, "api", &[]).await, mesh.service(&client, 21, "web", &["api"]).await);
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let web = mesh.service(&client, 21, "web", &["api"]).await;
     let configure = async |config: Value| {
         let proxy = json!({"DestinationServiceName": "api", "LocalServiceAddress": api.ip, "LocalServicePort": 8080, "Config": config});
         let service = json!({"Kind": "connect-proxy", "Name": "api-sidecar-proxy", "Address": api.ip, "Port": 21100, "Proxy": proxy});

@@ -124,8 +124,8 @@ async fn connections_survive_new_roots_a_move_to_vault_and_a_restart_of_the_agen
         json!({"Kind": "connect-proxy", "Name": "echo-sidecar-proxy", "Address": ip, "Port": 21100, "Proxy": proxy});
     mesh.secure.put(&client, &mesh.secure.root, "/v1/agent/service/register", service).await;
     let echo = mesh.envoy(&client, ip, mesh.token(&["echo"]).await, &["-proxy-id", "echo-sidecar-proxy"]);
-    let (api, web) =
-        (mesh.service(&client, 20, "api", &[]).await, mesh.service(&client, 21, "web", &["api", "echo"]).await);
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let web = mesh.service(&client, 21, "web", &["api", "echo"]).await;
     mesh.expect(&web, UPSTREAM, "/", "api").await;
     let mut round_trip = until("a gRPC stream", async || grpc_stream(web.ip, UPSTREAM + 1).await).await;
     let mut stream = TcpStream::connect((web.ip, UPSTREAM)).await.unwrap();

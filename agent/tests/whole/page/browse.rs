@@ -12,12 +12,12 @@ use std::path::Path;
 async fn shop(cluster: &Cluster) -> Site<'_> {
     let site = Site::new(cluster, 3, &[]).await;
     for node in ["shop-1", "shop-2", "shop-3"] {
-        site.register(("payments", node), ("passing", "")).await;
-        site.register(("web", node), ("passing", "")).await;
+        site.register("payments", node, "passing", "").await;
+        site.register("web", node, "passing", "").await;
     }
     let output = format!("HTTP 503: certificate has expired\n{}the last line", "db: UP\n".repeat(50));
     for node in ["shop-1", "shop-2"] {
-        site.register(("payments", node), ("critical", &output)).await;
+        site.register("payments", node, "critical", &output).await;
     }
     let disk = json!({"Name": "disk", "Status": "warning", "Output": "/var is 93 % full"});
     site.put("catalog/register", json!({"Node": "shop-3", "Address": "10.20.1.51", "Check": disk})).await;
@@ -122,9 +122,9 @@ async fn rows_stay_under_the_focus(site: &Site<'_>, browser: &mut Browser) {
     browser.press("2");
     browser.shows("certificate has expired");
     browser.press("j");
-    site.register(("queue", "shop-1"), ("critical", "the queue is stuck")).await;
+    site.register("queue", "shop-1", "critical", "the queue is stuck").await;
     browser.until("document.querySelector('table').dataset.news === '1 new'");
-    site.register(("web", "shop-1"), ("critical", "out of workers")).await;
+    site.register("web", "shop-1", "critical", "out of workers").await;
     browser.shows("out of workers");
     assert_eq!(browser.value("document.activeElement.innerText"), "payments");
     browser.value("document.activeElement.blur()");

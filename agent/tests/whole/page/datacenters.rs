@@ -25,7 +25,7 @@ async fn reads_and_writes_go_to_the_selected_datacenter() {
     let Some(mut browser) = browser(&cluster) else { return };
     let browser = &mut browser;
     let site = Site::new(&cluster, 1, &[]).await;
-    site.register(("billing", "shop-1"), ("passing", "")).await;
+    site.register("billing", "shop-1", "passing", "").await;
     site.open(browser, "services");
     rows_begin_with(browser, &["billing"]);
     assert_eq!(browser.value(&format!("!{SELECTOR}")), true, "one datacenter needs no selector");
@@ -37,7 +37,7 @@ async fn reads_and_writes_go_to_the_selected_datacenter() {
     remote.put("kv/color", json!("red")).await;
     select(browser, "dc2");
     rows_begin_with(browser, &["consul"]);
-    remote.register(("archive", "shop-2"), ("passing", "")).await;
+    remote.register("archive", "shop-2", "passing", "").await;
     rows_begin_with(browser, &["archive", "consul"]);
     lacks(browser, "billing");
     browser.click("archive");

@@ -19,7 +19,7 @@ async fn intentions_are_edited_and_routes_are_drawn() {
     let cluster = Cluster::new();
     let Some(mut browser) = browser(&cluster) else { return };
     let site = Site::with_acls(&cluster, 1).await;
-    site.register(("api", "n1"), ("passing", "")).await;
+    site.register("api", "n1", "passing", "").await;
     site.put("config", json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
     site.put("connect/intentions/exact?source=*&destination=*", json!({"Action": "deny"})).await;
     site.sign_in(&mut browser, MANAGEMENT);

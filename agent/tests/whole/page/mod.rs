@@ -145,7 +145,7 @@ impl<'a> Site<'a> {
     }
 
     /// Registers an instance on a node without an agent.
-    async fn register(&self, (service, node): (&str, &str), (status, output): (&str, &str)) {
+    async fn register(&self, service: &str, node: &str, status: &str, output: &str) {
         let check = json!({
             "CheckID": format!("{service}:ready"), "Name": "ready", "ServiceID": service, "Type": "http",
             "Status": status, "Output": output, "Notes": "See the <i>runbook</i>",

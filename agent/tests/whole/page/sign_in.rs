@@ -21,7 +21,7 @@ async fn a_tab_sees_what_its_token_may() {
     submit_token(&mut browser, MANAGEMENT);
     inspect(&mut browser, "new-agent", "No services are registered");
     for name in ["web", "payments"] {
-        site.register((name, "shop-1"), ("passing", "")).await;
+        site.register(name, "shop-1", "passing", "").await;
     }
     site.put("kv/a", json!("1")).await;
     inspect(&mut browser, "all-well", "All is well");

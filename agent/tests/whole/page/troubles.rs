@@ -31,7 +31,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     let cluster = Cluster::new();
     let Some(mut browser) = browser(&cluster) else { return };
     let site = Site::new(&cluster, 1, &[]).await;
-    site.register(("web", "shop-1"), ("passing", "")).await;
+    site.register("web", "shop-1", "passing", "").await;
     browser.inject(MOCK);
     site.open(&mut browser, "");
 

@@ -151,7 +151,9 @@ impl Federation {
     fn promote(&mut self) {
         let old = self.primary;
         let new = (self.primary + 1) % self.datacenters;
-        self.servers(old).into_iter().for_each(|server| self.world.crash(server, true));
+        for server in self.servers(old) {
+            self.world.crash(server, true);
+        }
         self.primary = new;
         let others = (0..self.datacenters - 1).map(|step| (new + step) % self.datacenters).collect::<Vec<_>>();
         for datacenter in others {
@@ -213,7 +215,9 @@ fn names_stay_and_revocations_arrive_or_are_reported() {
             all.world.set_bandwidth(None);
             all.repair();
             if disaster == 4 {
-                all.servers(datacenter).into_iter().for_each(|server| all.restart(server));
+                for server in all.servers(datacenter) {
+                    all.restart(server);
+                }
             }
             all.assert_no_nxdomain();
             all.world.run(20 * SECOND);
@@ -248,9 +252,13 @@ fn a_lost_datacenter_stays_known_to_restarted_agents_and_to_a_new_server() {
     let instances = all.world.look_up_remote(client, "dc2", 1).expect("an answer");
     all.cut_off(1);
     all.world.run(65 * SECOND);
-    all.world.nodes_of(0).into_iter().for_each(|node| all.world.crash(node, true));
+    for node in all.world.nodes_of(0) {
+        all.world.crash(node, true);
+    }
     all.world.wipe(2);
-    all.world.nodes_of(0).into_iter().for_each(|node| all.world.start(node));
+    for node in all.world.nodes_of(0) {
+        all.world.start(node);
+    }
     all.world.run(20 * SECOND);
     assert_eq!(all.world.look_up_remote(2, "dc2", 1), None);
     assert_eq!(all.world.look_up_remote(2, "dc2", 7), Some(Vec::new()));

@@ -172,7 +172,11 @@ impl Federation {
                 self.world.net.cut.extend(outside.flat_map(|to| nodes.iter().map(move |from| (*from, to))));
             }
             6 => (self.world.net.loss, self.world.net.twice) = (5, 5),
-            _ => self.world.leader_of(self.primary).into_iter().for_each(|leader| self.world.rotate_root(leader)),
+            _ => {
+                if let Some(leader) = self.world.leader_of(self.primary) {
+                    self.world.rotate_root(leader);
+                }
+            }
         }
     }
 
@@ -312,8 +316,12 @@ fn a_cut_off_datacenter_serves_itself_and_catches_up() {
         all.world.run(60 * SECOND);
         let sorted = |nodes: Option<Vec<String>>| nodes.map(BTreeSet::from_iter);
         assert_eq!(sorted(all.world.look_up_remote(client, "db", other)), sorted(remote));
-        all.world.nodes_of(lost).into_iter().for_each(|node| all.world.crash(node, true));
-        all.world.nodes_of(lost).into_iter().for_each(|node| all.world.start(node));
+        for node in all.world.nodes_of(lost) {
+            all.world.crash(node, true);
+        }
+        for node in all.world.nodes_of(lost) {
+            all.world.start(node);
+        }
         all.world.run(15 * SECOND);
         let (_, reason) = all.refusal(client, Get, &target);
         assert!(reason.contains("is unreachable"), "{reason}");
