@@ -50,7 +50,7 @@ impl Agent {
     /// Sends a request, and repeats it while the agent or all servers are unavailable. Only for requests that are safe
     /// to repeat.
     async fn ask(&self, request: RequestBuilder) -> Result<Response> {
-        let request = async {
+        let attempts = async {
             loop {
                 match request.try_clone().ok_or("a body that cannot be sent twice")?.send().await {
                     Ok(response) if !response.status().is_server_error() => return Ok(response),
@@ -58,7 +58,7 @@ impl Agent {
                 }
             }
         };
-        tokio::time::timeout(OUTAGE_MAX, request)
+        tokio::time::timeout(OUTAGE_MAX, attempts)
             .await
             .map_err(|_over| "no agent, or no server behind it, for too long")?
     }

@@ -2,6 +2,7 @@
 //! sidecar's memory, and the share of a slow instance. Needs Linux, `haproxy` and `wrk`.
 //!
 //! `cargo build --release && cargo run --release --example balancing [PAIRS]`; by default 5 pairs of 3 s each.
+//! The ratios vary by about 10 points between runs.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 
 mod traffic;

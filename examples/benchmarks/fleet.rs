@@ -21,7 +21,8 @@ use tokio::time::sleep;
 
 /// In one network.
 const HOSTS: u8 = 250;
-/// Every agent passes on each join, and all share this machine.
+/// Number of agents that start at a time. Every agent gossips each join, and all share this machine: on two cores, 500
+/// agents that start 25 at a time use up the CPU and declare each other failed.
 const BATCH: usize = 5;
 const CHECKS: u32 = 1000;
 const WRITES: u32 = 3000;

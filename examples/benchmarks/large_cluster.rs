@@ -8,6 +8,8 @@
 //!
 //! All numbers are counts or simulated time, so a seed gives the same table on any machine. The exit code is 1 if a
 //! cluster does not converge, a healthy agent is marked failed, or a steady cluster writes.
+//!
+//! The counts leave out the status requests of conditions, replication traffic, and connection and rate limits.
 
 use lictor_agent::consensus::Algorithm;
 use lictor_sim::large::{self, Measurement};

@@ -1,6 +1,7 @@
 //! End-to-end load: starts its own durable cluster, and sends it requests on a fixed number of connections, one at a
 //! time on each. Prints a rate and percentiles for each kind of request, at the leader and at a client agent. The
-//! clients run on the same machine, so compare only lines of one run, or runs with the same arguments.
+//! clients run on the same machine, so compare only lines of one run, or runs with the same arguments. They use
+//! more CPU than wrk and dnsperf, so the rates are lower than those of `throughput`.
 //!
 //! `cargo build --release && cargo run --release --example load -- --seconds 5 --connections 64 --servers 1`
 #![expect(clippy::print_stdout, reason = "a program to watch")]

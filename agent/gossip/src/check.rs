@@ -42,6 +42,7 @@ pub(super) struct Check {
     purpose: CheckPurpose,
     nonce: u64,
     pings: u32,
+    /// The target's machine refused the TCP connection.
     pub(super) connection_refused: bool,
 }
 
@@ -77,7 +78,8 @@ impl Gossip {
         check.pings += 1;
         let to = check.target.address;
         let ping = Item::Ping { nonce: check.nonce, target: check.target.id };
-        // No probe has failed before a sweep, so it must rule out a broken path itself.
+        // Unlike the other checks, a sweep does not follow a failed probe. So it also pings indirectly, in case only
+        // the path from this agent is broken.
         if check.purpose == CheckPurpose::Sweep && check.pings > 1 {
             let target = check.target;
             let [probe_number, ..] = check.nonce.to_le_bytes();
@@ -173,9 +175,10 @@ impl Gossip {
         }
     }
 
-    /// Starts a check if the sender of a message is a later start of a failed or suspect member, and returns whether it
-    /// is. The message only shows that it can send, so it stays failed until it answers. What other members say of it
-    /// needs no check: one of them has reached it.
+    /// Returns whether `sender` is a newer identity of a failed or suspect member, and if so starts a check of it.
+    ///
+    /// Its message only shows that it can send, so it stays failed until it responds. Updates about it from other
+    /// members need no check: one of them has reached it.
     pub(super) fn check_rejoin(&mut self, now: Instant, sender: Identity) -> bool {
         let failed = self.table.get(sender.id).filter(|known| known.state != State::Alive && !known.has_left());
         let is_rejoining = failed.is_some_and(|known| sender.win_addr_conflict(&known.identity));

@@ -110,8 +110,11 @@ pub struct Gossip {
     pub(super) symptoms: Symptoms,
     pub(super) vivaldi: Vivaldi,
     pub(super) coordinates: Option<BTreeMap<Uuid, Coordinate>>,
+    /// TCP requests that the host is sending for this agent, by ID.
     pub(super) dials: BTreeMap<u64, PendingDial>,
+    /// Liveness checks in progress (see `check`). They are unrelated to the health checks of services.
     pub(super) checks: BTreeMap<u64, Check>,
+    /// Earliest time of the next [`Self::sweep`].
     pub(super) next_sweep: Instant,
     /// Recent results of checks on members whose name or ID a joiner claims: when, and whether the member was alive.
     pub(super) conflict_checks: BTreeMap<Identity, (Instant, bool)>,
@@ -312,6 +315,7 @@ impl Gossip {
                 self.timers.set(now + self.config.push_pull_period.mul_f64(scale), Task::PushPull);
             }
             Task::Reconnect(step) => {
+                // The timer fires several times per period, but only an agent that is alone acts each time.
                 if step == 0 || self.table.live_count() == 0 {
                     self.reconnect(now);
                 }
@@ -415,8 +419,8 @@ impl Gossip {
     /// Handles a voluntary or forced leave, and rebroadcasts it if it is new.
     pub(super) fn handle_leave(&mut self, now: Instant, left: Left) {
         let Some(entry) = self.table.entries.get_mut(&left.id) else { return };
-        let known = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
-        if known || entry.identity.counter > left.counter || (left.forced && entry.is_live()) {
+        let is_duplicate = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
+        if is_duplicate || entry.identity.counter > left.counter || (left.forced && entry.is_live()) {
             return;
         }
         entry.left = entry.left.max(Some(left.counter));

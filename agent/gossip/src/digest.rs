@@ -62,6 +62,7 @@ fn checksum(record: &impl Serialize) -> u32 {
 }
 
 impl Gossip {
+    /// The digest of the local list; `None` while the list is settling.
     pub(super) fn digest(&mut self, now: Instant) -> Option<Digest> {
         let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
         if now.since(self.digests.last_change) < settling {
@@ -102,9 +103,11 @@ impl Gossip {
         }
     }
 
-    /// The member that was probed last is as random as the partner of a push/pull. Each ack saves at most one.
+    /// Whether the periodic push/pull is unnecessary, because the digest of the last ack equals the local one. The
+    /// member that sent it is as random as the partner of a push/pull. Consumes that digest, so that each ack saves at
+    /// most one push/pull.
     pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
-        // The clock does not show that an event before the last is missing.
+        // After new user events it is never skipped: equal clocks do not show that an earlier event is missing.
         let has_events = self.digests.event_clock != self.events.clock();
         self.digests.event_clock = self.events.clock();
         self.digests.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))

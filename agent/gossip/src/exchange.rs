@@ -32,6 +32,7 @@ pub(super) enum DialPurpose {
         address: SocketAddr,
         is_retry: bool,
     },
+    /// The TCP probe that runs beside the indirect ones. `number` is foca's sequence number of the probe.
     Fallback {
         target: Identity,
         number: u8,
@@ -48,6 +49,7 @@ pub(super) enum DialPurpose {
 #[derive(Debug)]
 pub(super) struct PendingDial {
     pub(super) purpose: DialPurpose,
+    /// A random nonce, which the response must repeat.
     number: u64,
 }
 
@@ -80,7 +82,7 @@ impl Gossip {
         self.answered(now, dial, Err(DialError::TimedOut));
     }
 
-    /// The result of a dial. An unknown dial, or one that timed out, is ignored.
+    /// Handles the response to an [`Output::Dial`], or its failure. An unknown dial, or one that timed out, is ignored.
     pub fn answered(&mut self, now: Instant, dial: u64, result: Result<Bytes, DialError>) {
         let Some(PendingDial { purpose, number }) = self.dials.remove(&dial) else { return };
         if self.phase != Phase::Present {
@@ -247,6 +249,7 @@ impl Gossip {
             }
             Request::Ping { suspected, .. } => {
                 self.symptoms.received(now);
+                // foca refutes the suspicion, so the pong already carries a higher incarnation.
                 if let Some((counter, incarnation)) = suspected
                     && counter == self.me().counter
                 {
@@ -400,6 +403,7 @@ impl Gossip {
                 self.probing.on_ack(number);
                 self.symptoms.fell_back(now);
                 self.mark_alive(now, target, incarnation);
+                // foca knows nothing of TCP, and would suspect the member without an ack.
                 let message = Message::Ack(number);
                 self.pass_to_foca(now, Header { src: target, src_incarnation: incarnation, dst: self.me(), message });
             }

@@ -152,9 +152,9 @@ pub fn requests() -> Seeds {
     let mut first = pair().0;
     first.handle_event(sample_event());
     let join = dialled(&mut agent(3));
-    let state = Request::PushPull { target: identity(1).id, state: first.state(NOW) };
+    let state = Request::PushPull { target: identity(1).id, state: first.local_state(NOW) };
     let ping = Request::Ping { target: identity(1).id, suspected: Some((identity(1).counter, 0)) };
-    let heir = Request::PushPullByName { name: first.meta.name.clone(), state: first.state(NOW) };
+    let heir = Request::PushPullByName { name: first.meta.name.clone(), state: first.local_state(NOW) };
     vec![
         ("join", join.1),
         ("sync", wire::write(&Numbered { number: 7, content: state })),

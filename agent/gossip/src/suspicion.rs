@@ -41,11 +41,13 @@ impl Suspicion {
         self.accusers.iter().any(|accuser| *accuser != id)
     }
 
+    /// Whether enough accusers have reduced the timeout to its minimum.
     pub(super) fn is_confirmed(&self) -> bool {
         self.accusers.len() > self.confirmations_needed
     }
 
-    /// When it would end in a small cluster, if that is sooner. The rest of the time is for a refutation to spread.
+    /// The deadline that a confirmed suspicion has in a small cluster; `None` if this cluster is small. Larger ones
+    /// wait longer only so that a refutation can spread.
     pub(super) fn early_deadline(&self, min: Duration) -> Option<Instant> {
         (min < self.min).then(|| self.since + min)
     }

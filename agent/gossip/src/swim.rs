@@ -49,7 +49,9 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
 pub(super) struct FocaEffects {
     sent: Vec<(Identity, Vec<u8>)>,
     timers: Vec<(Timer<Identity>, Duration)>,
+    /// foca has its first live member, and starts to probe.
     became_active: bool,
+    /// foca has rejoined after this agent was declared dead.
     has_new_identity: bool,
 }
 
@@ -261,11 +263,13 @@ impl Gossip {
         }
         if self.check_rejoin(now, src) {
             if swim.header.message == Message::TurnUndead {
+                // It considers this agent dead, too. Rejoining with a new identity lets it accept this agent again.
                 self.apply_update(now, MemberUpdate::down(me), true);
             }
             return;
         }
         if self.table.get(src.id).is_some_and(|known| known.identity == src && !known.is_live()) {
+            // `TurnUndead` is foca's notice "you were declared dead".
             // Never answer such a notice with another: two members that consider each other dead would loop.
             if swim.header.message != Message::TurnUndead {
                 self.notify_down(now, src);
@@ -437,19 +441,21 @@ impl Gossip {
         }
     }
 
-    /// Marks a member as suspect. A suspicion of this agent is refuted.
+    /// Marks a member as suspect, without starting its timer: [`Self::confirm_suspicion`] and
+    /// [`Self::update_suspicion`] do that. A suspicion of this agent is refuted.
     pub(super) fn suspect(&mut self, now: Instant, identity: Identity, incarnation: u16) {
         self.apply_update(now, MemberUpdate::new(identity, incarnation, State::Suspect), true);
     }
 
-    /// Records that `from` failed to reach the member. Ignored unless the member is suspect at that incarnation.
+    /// Records that `from` failed to reach the member, which starts or shortens its suspicion timer. Ignored unless the
+    /// member is suspect at that incarnation.
     pub(super) fn confirm_suspicion(&mut self, now: Instant, identity: Identity, incarnation: u16, from: Uuid) {
         if !self.is_suspect(&identity, incarnation) {
             return;
         }
-        let known =
+        let has_timer =
             self.suspicions.get(&identity.id).is_some_and(|s| (s.identity, s.incarnation) == (identity, incarnation));
-        if !known {
+        if !has_timer {
             let members = self.table.live_count() + 1;
             let suspicion = Suspicion::new(identity, incarnation, now, members, self.config.suspicion_min);
             self.suspicions.insert(identity.id, suspicion);
@@ -465,8 +471,8 @@ impl Gossip {
             self.urgent = true;
             self.timers.set(deadline, Task::Suspicion(identity.id));
         }
-        // Large clusters detect failures early by extra checks. Their timeout is too short for a WAN, and for an agent
-        // with poor local health.
+        // The suspicion timeout grows with the cluster, so large clusters run extra checks that can end it early. A
+        // check would time out too soon on a WAN, or on an agent with poor local health.
         if let Some(early) = early
             && is_new
             && self.probing.scale_timeout(self.config.probe_timeout) < CHECK_TIME
@@ -476,7 +482,7 @@ impl Gossip {
             }
             self.sweep(now);
         }
-        if !known && from != self.meta.id {
+        if !has_timer && from != self.meta.id {
             self.maybe_check_suspect(now, identity, incarnation);
         }
         self.dirty.insert(identity.id);
@@ -532,7 +538,7 @@ impl Gossip {
         self.declare_down(now, id);
     }
 
-    /// Ends a suspicion that was not refuted.
+    /// Declares a suspect dead, unless it has refuted the suspicion meanwhile.
     pub(super) fn declare_down(&mut self, now: Instant, id: Uuid) {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
         let identity = suspicion.identity;

@@ -94,6 +94,7 @@ pub struct Op {
     pub kind: OpKind,
     /// The world's time, in ns.
     pub begun: u64,
+    /// When and how it ended; `None` while it is pending.
     pub ended: Option<(u64, OpResult)>,
     pub reply: Option<Reply>,
 }
@@ -103,6 +104,7 @@ pub struct Op {
 pub struct Seen {
     pub at: u64,
     pub node: usize,
+    /// What was observed.
     pub sight: Observation,
 }
 

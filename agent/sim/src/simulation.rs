@@ -19,7 +19,7 @@ const KEYS: u64 = 12;
 /// Longest and shortest duration of the recovery phase, in ns. It ends when the cluster has converged.
 const RECOVERY_MAX: u64 = 180 * SECOND;
 const RECOVERY_MIN: u64 = 35 * SECOND;
-/// Maximum time until a fault restarts what it stopped, in ns.
+/// Maximum time until a node that a fault has stopped is restarted, in ns.
 const RESTART_DELAY_MAX: u64 = 10 * SECOND;
 /// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
 const LOG_BYTES_MAX: usize = 8 << 10;
@@ -33,14 +33,14 @@ pub struct Plan {
     pub seed: u64,
     pub servers: usize,
     pub clients: usize,
-    /// How long faults are injected, in ns.
+    /// Duration of the fault phase, in ns.
     pub rage: u64,
     /// A known bug to inject into every node.
     pub bug: Option<Bug>,
 }
 
 impl Plan {
-    /// The plan of a seed. Every tenth has 5 servers and 20 client agents, the others are smaller.
+    /// The plan of a seed. Every tenth seed has 5 servers and 20 client agents, the others are smaller.
     pub fn of(algorithm: Algorithm, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x0091_a27e);
         let (servers, clients) = match seed % 10 {
@@ -148,7 +148,7 @@ impl Simulation {
         sim
     }
 
-    /// The machines whose operators want them to run.
+    /// The nodes that are meant to run, whether or not they are running now.
     pub fn wanted(&self) -> impl Iterator<Item = (usize, &Node)> {
         self.world.nodes.iter().enumerate().filter(|(_, node)| node.wanted)
     }

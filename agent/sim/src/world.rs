@@ -139,7 +139,9 @@ pub struct World {
     pub net: Net,
     pub rng: Rng,
     pub trace: Trace,
+    /// All operations of clients, in the order in which they began.
     pub history: Vec<Op>,
+    /// Observations of the nodes, for the invariants.
     pub seen: Vec<Seen>,
     pub logs: Logs,
     /// Whether an agent that stops by itself is restarted.
@@ -156,7 +158,7 @@ pub struct World {
     pub(super) links: super::federation::Links,
     /// Nodes behind a firewall that admits only the answers to their own TCP requests.
     pub(super) firewalled: BTreeSet<usize>,
-    /// The name server.
+    /// The records of the simulated name server.
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
     /// Breaks ties between events of the same time, so that they run in the order in which they were scheduled.
     sequence: u64,
@@ -400,7 +402,7 @@ impl World {
         }
     }
 
-    /// Kills a process. With `power`, a random part of the unsynced data is lost.
+    /// Kills a process. `power` makes it a power failure, in which a random part of the unsynced data is lost.
     pub fn crash(&mut self, node: usize, power: bool) {
         self.trace.mix(&[self.now, node as u64, 101, u64::from(power)]);
         let mut process = self.nodes[node].process.take();

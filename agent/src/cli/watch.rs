@@ -215,14 +215,14 @@ pub(super) fn compact(json: &str) -> String {
     let mut quoted = false;
     let mut escaped = false;
     let mut keep = |c: &char| {
-        let keep = quoted || !c.is_ascii_whitespace();
+        let is_significant = quoted || !c.is_ascii_whitespace();
         match c {
             _ if escaped => escaped = false,
             '\\' => escaped = true,
             '"' => quoted = !quoted,
             _ => {}
         }
-        keep
+        is_significant
     };
     json.chars().filter(|c| keep(c)).collect()
 }

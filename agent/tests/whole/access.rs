@@ -1,4 +1,4 @@
-//! Access control on live agents: rules against a plain reading of them, and secrets that must not be told.
+//! Access control on live agents: rules against a reference implementation, and secrets that must not leak.
 
 use crate::cluster::{Agent, Cluster, lictor, seed, send_request, until};
 use crate::port::client::{Port, certificate_of};

@@ -1,5 +1,5 @@
 //! Advisories about similar systems, each with what must hold here and its test. Some have tests elsewhere: bodies without bounds
-//! in `bad_input`, secrets that are told and routes without rights in `access` and `openapi`, input that stops a decoder in
+//! in `bad_input`, leaked secrets and routes without permissions in `access` and `openapi`, input that stops a decoder in
 //! `malformed`.
 
 use crate::cluster::raw;

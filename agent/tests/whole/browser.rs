@@ -10,7 +10,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Maximum time for what the browser is asked for.
+/// Timeout of a request to the browser.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of looks at what a page should show by itself, 20 ms apart.
 const ROUNDS_MAX: usize = 3000;
@@ -25,7 +25,7 @@ pub struct Browser {
     next: u64,
     /// Clicks since the last [`Browser::open`].
     pub clicks: usize,
-    /// What the console has said.
+    /// The messages of the console.
     pub messages: Vec<String>,
     profile: PathBuf,
 }
@@ -127,7 +127,7 @@ impl Browser {
         });
     }
 
-    /// The size of the window in pixels, and whether it is dark.
+    /// Sets the size of the window in pixels, and its color scheme.
     pub fn set_viewport(&mut self, (width, height): (u32, u32), dark: bool) {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500});
         self.command("Emulation.setDeviceMetricsOverride", size);
@@ -251,7 +251,7 @@ impl Browser {
         self.command("Input.insertText", json!({"text": text}));
     }
 
-    /// Keeps a picture of the page, for people to look at.
+    /// Saves a screenshot, for people to look at.
     pub fn screenshot(&mut self, path: &Path) {
         let picture = self.command("Page.captureScreenshot", json!({"format": "png"}));
         let bytes = base64::engine::general_purpose::STANDARD.decode(picture["data"].as_str().unwrap()).unwrap();

@@ -167,7 +167,7 @@ impl Agent {
     }
 }
 
-/// Asks repeatedly until there is a result, and panics with a description after a timeout.
+/// Polls until there is a result, and panics with a description after a timeout.
 #[track_caller]
 pub fn until<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
     let what = what.to_owned();
@@ -178,7 +178,7 @@ pub fn until<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> impl Futur
     }
 }
 
-/// Status and body of an answer to a client with this token.
+/// Sends an HTTP request with this token, and returns the status and the body.
 pub async fn send_request(
     cluster: &Cluster,
     agent: &Agent,

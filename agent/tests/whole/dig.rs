@@ -49,7 +49,7 @@ pub async fn tcp(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<Messa
     query_stream(TcpStream::connect(SocketAddr::from((server, 8600))).await.ok()?, name, kind).await
 }
 
-/// Over TLS, with a certificate that this authority has signed.
+/// Over TLS, with a certificate that this CA has signed.
 pub async fn tls(server: Ipv4Addr, ca: &[u8], name: &str, kind: RecordType) -> Option<Message> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca).expect("PEM")).expect("an authority");

@@ -214,7 +214,8 @@ async fn a_healthy_cluster_reports_and_writes_nothing_and_a_lost_majority_is_nam
     let files = format!("-config-dir={}", site.secure.config_dir("client4").display());
     let data = format!("-data-dir={}", client.dir.display());
     let bind = format!("-bind={}", client.ip);
-    // Longer than any condition takes to become active.
+    // No event marks the absence of a problem, so time must pass: a finding is reported only once it has lasted for
+    // its delay. This covers the delays of up to 10 s, which include all for connections, leaders and tokens.
     tokio::time::sleep(Duration::from_secs(12)).await;
     healthy(&client, &[&token, &files, &data, &bind]).await;
     for agent in site.secure.servers.iter().chain([&client]) {

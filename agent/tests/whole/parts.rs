@@ -18,7 +18,7 @@ async fn register(cluster: &Cluster, server: &Agent, node: u8) {
     assert_eq!(registered, (200, "true".to_owned()));
 }
 
-/// Whether the client is told that the answer may be out of date.
+/// Whether the response is marked as possibly stale.
 fn is_stale(answer: &Message) -> bool {
     let edns = answer.edns.as_ref().expect("the client speaks EDNS");
     edns.option(EdnsCode::Unknown(15)).is_some()

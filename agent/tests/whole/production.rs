@@ -91,7 +91,7 @@ impl Secure {
         self.cluster.agent(host, name, &[&[files.as_str()], more].concat())
     }
 
-    /// Status and body of an answer.
+    /// Sends an HTTP request, and returns the status and the body.
     pub async fn send_request(
         &self,
         agent: &Agent,
@@ -103,7 +103,7 @@ impl Secure {
         send_request(&self.cluster, agent, token, method, path, &body).await
     }
 
-    /// As the operator, at the first server.
+    /// Sends a request with the operator's token to the first server, and expects 200.
     pub async fn admin_request(&self, method: &str, path: &str, body: Value) -> String {
         let (status, answer) = self.send_request(&self.servers[0], &self.root, method, path, body).await;
         assert_eq!(status, 200, "{path}: {answer}");
@@ -137,7 +137,7 @@ impl Secure {
         }
     }
 
-    /// What a server answers to the holder of a certificate on the port for agents.
+    /// Posts to the first server's server port, with `own` as the client certificate.
     pub async fn post_to_server_port(&self, own: Option<&[u8]>, path: &str, body: Vec<u8>) -> (u16, String) {
         let client = self.tls(own).http2_prior_knowledge().build().unwrap();
         let url = format!("https://{}:8300{path}", self.servers[0].ip);

@@ -1,4 +1,4 @@
-//! A cluster made by `lictor secure`, of which strangers can neither read nor learn anything.
+//! A cluster made by `lictor secure`, which reveals nothing to outsiders.
 
 use crate::cluster::until;
 use crate::production::Secure;

@@ -6,14 +6,14 @@ use hickory_proto::rr::RecordType;
 use std::path::Path;
 use std::process::Command;
 
-/// Makes certificates in a folder, as the command line does.
+/// Runs `lictor tls` in a folder.
 fn run_tls_command(folder: &Path, args: &[&str]) {
     std::fs::create_dir_all(folder).expect("the test's directory is writable");
     let output = Command::new(LICTOR).arg("tls").args(args).current_dir(folder).output().expect("the binary runs");
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// An authority, and certificates for servers and for client agents.
+/// Creates a CA, and certificates for servers and for client agents.
 fn create_certificates(folder: &Path) {
     run_tls_command(folder, &["ca", "create"]);
     run_tls_command(folder, &["cert", "create", "-server"]);
@@ -105,7 +105,7 @@ async fn certificates_come_from_the_servers_and_a_service_is_no_agent() {
     until("a write", async || cluster.put(&enrolled, "/v1/kv/a", "1").await.ok().filter(|(status, _)| *status == 200))
         .await;
 
-    // The same authority signs for services, and their certificates are given to anyone who may register one.
+    // The same CA signs for services, and their certificates are given to anyone who may register one.
     let leaf = cluster.json(&server, "/v1/agent/connect/ca/leaf/web").await;
     let certificate = folder.join("web.pem");
     let key = folder.join("web-key.pem");

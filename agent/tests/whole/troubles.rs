@@ -1,4 +1,4 @@
-//! What is wrong, what has changed and who asks for whom, as clients of any agent hear it.
+//! Troubles, the journal and the topology of services, as the clients of any agent see them.
 
 use crate::cluster::{Agent, Cluster, lictor, until};
 use crate::dig;
@@ -18,7 +18,7 @@ fn names(rows: &Value, field: &str) -> Vec<String> {
     rows.as_array().unwrap().iter().map(|row| row[field].as_str().unwrap_or_default().to_owned()).collect()
 }
 
-/// How many leaders the journal tells of.
+/// The number of leaders in the journal.
 async fn leaders(cluster: &Cluster, agent: &Agent) -> usize {
     names(&cluster.json(agent, "/v1/changes?kind=server").await, "To").iter().filter(|to| *to == "leads").count()
 }
@@ -83,7 +83,7 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     servers[frozen].signal(Signal::SIGCONT);
     servers[leader].start();
 
-    // All of it outlives the leader, and is told by the next one.
+    // All of it outlives the leader, and is reported by the next one.
     until("everything to be well again but the check", async || {
         let troubles = cluster.json(&client, "/v1/health/troubles").await;
         (names(&troubles, "Service") == ["web"]).then_some(())

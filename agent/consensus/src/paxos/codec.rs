@@ -44,7 +44,7 @@ pub(super) struct Configuration {
     pub(super) members: Members,
 }
 
-/// The engine's part of a snapshot: its place in the log, and the configuration there.
+/// The metadata of a snapshot: its last index and ballot, and the configuration there.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHandle {
     pub(crate) index: u64,
@@ -69,7 +69,7 @@ pub(super) struct Suffix {
     pub(super) entries: Vec<Entry>,
 }
 
-/// A message between two engines. Each says where its sender stands.
+/// A message between two engines. Its header carries the sender's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Message {
     pub(super) header: Header,
@@ -85,7 +85,7 @@ pub(super) struct Header {
     pub(super) decided: u64,
 }
 
-/// Session and counter of a message to one acceptor, by which that notices a gap.
+/// Session and counter of a message to one acceptor, which uses them to detect lost messages.
 pub(super) type Sequence = (u64, u64);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -115,12 +115,13 @@ pub(super) enum Body {
     PrepareAgain,
 
     Heartbeat(Heartbeat),
-    /// The answer to a heartbeat. `accepted` repeats the last `Accepted`, which may have been lost.
+    /// `accepted` repeats the last `Accepted`, which may have been lost.
     HeartbeatResponse {
         round: u64,
         accepted: u64,
     },
     Leaderless(ElectionStatus),
+    /// Leadership transfer: the receiver campaigns at once.
     TakeOver,
     ReadIndex {
         request_id: u64,
@@ -132,15 +133,18 @@ pub(super) enum Body {
 
     /// The receiver lacks decided entries, and must fetch them before it can take part.
     Behind,
+    /// Requests the decided entries that the sender lacks.
     Fetch,
-    /// `more`: further pieces follow without another `Fetch`.
+    /// Decided entries, in response to `Fetch`. `more`: further pieces follow without another `Fetch`.
     Learn {
         suffix: Suffix,
         more: bool,
     },
+    /// A snapshot, for a server that cannot catch up from entries.
     State(SnapshotHandle),
+    /// Asks whether the receiver has finished responding to a `Fetch`.
     Probe(u64),
-    /// `None`: nothing is lost, the sender is still at work.
+    /// Repeats the number of the `Probe`; `None` if the sender has not finished yet.
     ProbeResponse(Option<u64>),
 }
 
@@ -154,10 +158,10 @@ pub(super) struct Heartbeat {
     pub(super) accepted: u64,
 }
 
-/// What a server without a leader tells a voter.
+/// What a server without a leader sends to each voter.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct ElectionStatus {
-    /// The sender knows that the receiver has no leader either.
+    /// The sender has received the receiver's `Leaderless`, so the link works in both directions.
     pub(super) is_mutual: bool,
     /// `None` unless the sender could be elected.
     pub(super) rank: Option<Rank>,
@@ -171,7 +175,7 @@ pub(super) struct Rank {
     pub(super) peer: Peer,
 }
 
-/// What is kept in the log store.
+/// A value that is stored in the log store.
 pub trait Record: Serialize + for<'a> Deserialize<'a> {
     fn is_sane(&self) -> bool;
 
@@ -227,8 +231,8 @@ impl Configuration {
     /// leader that names itself first in a stop sign keeps its own.
     pub(super) fn owner(&self, ballot: Ballot) -> Option<Peer> {
         let voters = &self.members.voters;
-        let place = (ballot.checked_sub(self.ballot)? as usize).checked_rem(voters.len())?;
-        Some(voters[place].engine)
+        let position = (ballot.checked_sub(self.ballot)? as usize).checked_rem(voters.len())?;
+        Some(voters[position].engine)
     }
 
     /// The greatest value that a majority of the voters has reached.
@@ -294,10 +298,10 @@ impl Message {
         if let Body::State(handle) = &self.body { Some(Index(handle.index)) } else { None }
     }
 
-    /// Whether a sound engine could have sent it.
+    /// Whether a correct engine could have sent it.
     pub(super) fn is_sane(&self) -> bool {
         let Header { ballot, decided, .. } = self.header;
-        let fits = match &self.body {
+        let is_body_valid = match &self.body {
             Body::Prepare { accepted, last, .. } => *accepted <= ballot && (decided..=NUMBER_MAX).contains(last),
             // The proposer may have learnt more than the acceptor holds.
             Body::Promise { accepted, last, suffix } => {
@@ -310,7 +314,7 @@ impl Message {
             Body::State(handle) => handle.is_sane() && handle.index <= decided && handle.ballot <= ballot,
             _ => true,
         };
-        let sane = |entry: &Entry| entry.is_sane() && entry.ballot <= ballot;
-        fits && ballot <= BALLOT_MAX && decided <= NUMBER_MAX && self.body.entries().iter().all(sane)
+        let is_entry_valid = |entry: &Entry| entry.is_sane() && entry.ballot <= ballot;
+        is_body_valid && ballot <= BALLOT_MAX && decided <= NUMBER_MAX && self.body.entries().iter().all(is_entry_valid)
     }
 }

@@ -1,7 +1,7 @@
 //! The [`Log`] as the storage of the `omnipaxos` crate.
 //!
-//! The crate counts entries where the log numbers them from 1, so its "index" is that of the last entry meant. It takes
-//! every write for durable on return; `disk.rs` holds back what depends on that.
+//! An "index" of the crate is a number of entries. The log starts at 1, so that is also the index of the last of them.
+//! The crate assumes that every write is durable on return; `disk.rs` holds back the messages that depend on that.
 
 use super::codec::{Entry, Suffix};
 use super::log::Log;
@@ -14,7 +14,7 @@ impl omnipaxos::storage::Entry for Entry {
     type Snapshot = NoSnapshot;
 }
 
-/// The crate owns its storage and has no accessor for it, so the log is put in here for the time of each call.
+/// The crate owns its storage and has no accessor for it, so the log is swapped in for each call.
 #[derive(Clone)]
 pub(super) struct LogAdapter {
     log: Arc<Mutex<Log>>,
@@ -28,6 +28,7 @@ impl LogAdapter {
         Self { log: Arc::default(), promised, accepted }
     }
 
+    /// Runs `call` with `log` as the storage of the crate.
     pub(super) fn with_log<T>(&self, log: &mut Log, call: impl FnOnce() -> T) -> T {
         std::mem::swap(log, &mut self.log());
         let result = call();
@@ -62,7 +63,7 @@ impl LogAdapter {
 impl Storage<Entry> for LogAdapter {
     fn write_atomically(&mut self, operations: Vec<StorageOp<Entry>>) -> StorageResult<()> {
         operations.into_iter().try_for_each(|operation| self.write(operation))?;
-        // The crate believes the decided index of a peer without a check.
+        // The crate accepts a peer's decided index even if it is beyond the end of the log.
         let mut log = self.log();
         log.vote.decided = log.vote.decided.min(log.last());
         Ok(())

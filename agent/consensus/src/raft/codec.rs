@@ -14,10 +14,10 @@ use uuid::Uuid;
 /// First byte of every record in the log store.
 const FORMAT: u8 = 1;
 
-/// Which node holds which log store.
+/// The node ID of each member, by its engine ID.
 pub type Names = BTreeMap<u64, Uuid>;
 
-/// The input is invalid.
+/// The error for a message or record that cannot be decoded, or fails validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -82,7 +82,7 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum EntryContent {
-    /// Empty for the engine's own entry. The context of the entry is not used and is dropped.
+    /// Empty for the no-op of a new leader. The context of the entry is not used and is dropped.
     Command(Bytes),
     Change(Change),
 }
@@ -111,7 +111,7 @@ pub(crate) enum ChangeKind {
     Remove,
 }
 
-/// The engine's part of a snapshot: its place in the log, and the configuration there.
+/// The metadata of a snapshot: its last index and term, and the configuration there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handle {
     pub(crate) index: u64,
@@ -125,15 +125,18 @@ pub struct Handle {
 pub struct Conf {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
+    /// The voters of the old configuration, while this one is joint.
     pub(crate) outgoing: Vec<u64>,
+    /// Outgoing voters that become learners when the joint configuration ends.
     pub(crate) learners_next: Vec<u64>,
     pub(crate) auto_leave: bool,
 }
 
-/// What a server has promised, and the commit index that it knows.
+/// Raft's hard state: the current term, the vote in it, and the commit index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
     pub term: u64,
+    /// The engine ID of the candidate that this server voted for; 0 for none.
     pub vote: u64,
     pub commit: u64,
 }
@@ -186,16 +189,17 @@ impl Message {
 
     /// Checks all that can be checked without knowing the engine's state.
     pub(crate) fn into_engine(self, from: u64, to: u64) -> Result<pb::Message, Malformed> {
-        let sane = self.from == from
+        let is_valid = self.from == from
             && self.to == to
-            && (self.term != 0) == (self.kind != Kind::ReadIndex)
+            // A request for a read index is the only message without a term.
+&& (self.term != 0) == (self.kind != Kind::ReadIndex)
             // The engine adds to each of these, which must not overflow.
             && self.term < u64::MAX / 2
             && self.reject_hint < u64::MAX / 2
             && self.index < u64::MAX / 2
             && (self.kind == Kind::Snapshot) == self.snapshot.is_some()
-            && self.entries_fit();
-        if !sane {
+            && self.has_valid_entries();
+        if !is_valid {
             return Err(Malformed);
         }
         let mut message = pb::Message::default();
@@ -223,7 +227,7 @@ impl Message {
     /// Appended entries follow the message's index without a gap, and their terms never decrease; a read-index message
     /// carries exactly one entry. An append has term 0 only before the first entry: for an index beyond its log, the
     /// engine assumes term 0, would find the two equal, and stop the process on the commit index that follows.
-    fn entries_fit(&self) -> bool {
+    fn has_valid_entries(&self) -> bool {
         match self.kind {
             Kind::Append => {
                 let mut at = (self.index, self.log_term);

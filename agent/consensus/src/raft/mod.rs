@@ -46,9 +46,11 @@ pub struct Raft {
     delivered: u64,
     /// Batches given out and not reported as stored.
     pending_batches: VecDeque<PendingBatch>,
+    /// The number of the last batch.
     batch: u64,
     /// Bytes of entries in `pending_batches`.
     unwritten_bytes: usize,
+    /// The last vote record that was handed to the log store. It may not be on disk yet.
     written_vote: Vote,
     /// The last vote record that is known to be on disk.
     durable_vote: Vote,
@@ -79,6 +81,7 @@ enum Delivery {
 #[derive(Default)]
 struct PendingBatch {
     batch: u64,
+    /// The number of the `raft` crate's `Ready` that it came from, if any.
     ready_number: Option<u64>,
     sync: bool,
     /// The vote record once this batch is written.
@@ -115,7 +118,7 @@ impl Engine for Raft {
         self.record_leader_commit(&message);
         let step = self.should_step(&message);
         if matches!(step, Err(Refused::Forgotten { .. })) && message.term > self.node.raft.term {
-            // An older copy has lost the term as well.
+            // The log store was replaced by an older copy, which has lost the term as well as the entries.
             self.node.raft.become_follower(message.term, 0);
         }
         if matches!(step, Ok(true)) {
@@ -134,7 +137,7 @@ impl Engine for Raft {
 
     fn propose(&mut self, command: Bytes) -> Result<Index, Refused> {
         self.ensure_leader()?;
-        // An empty entry is the engine's own.
+        // Empty entries are reserved for the no-op of a new leader.
         if command.is_empty() {
             return Err(Refused::Malformed);
         }

@@ -15,7 +15,7 @@ const ENTRY_COST: usize = 64;
 /// Maximum number of forgotten entries that are freed at once: few enough to cause no delay.
 const FREED_AT_ONCE: usize = 2048;
 
-/// See the module documentation.
+/// The `raft` crate's [`Storage`]: see the module documentation.
 pub struct MemoryStorage {
     pub(crate) hard: pb::HardState,
     /// `None` on a server that does not belong to a cluster yet.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft::eraftpb as pb;
 use raft::{GetEntriesContext, StateRole};
 
-/// Number of batches that wait for the disk, beyond which those without writes are not queued.
+/// Once this many batches wait for the disk, those without writes are no longer queued.
 const PENDING_BATCHES_MAX: usize = 4096;
 
 impl Raft {
@@ -74,6 +74,8 @@ impl Raft {
     }
 
     fn write_vote(&mut self, vote: Vote, turn: &mut Ready) {
+        // A new term or vote is a promise to other servers, so the store guards it against silent loss. A new commit
+        // index is not.
         let guard = (vote.term, vote.vote) != (self.written_vote.term, self.written_vote.vote);
         self.written_vote = vote;
         turn.store.push(Write::Vote { record: vote.encode(), guard });
@@ -197,6 +199,7 @@ impl Raft {
             self.confs.pop_front();
         }
         let names = handle.names.iter().copied().collect();
+        // `snapshot_of` looks up nodes in `self.names`, and must see those of the snapshot's time.
         let current = std::mem::replace(&mut self.names, names);
         turn.store.push(Write::Compact(self.snapshot_of(&handle)));
         self.names = current;
@@ -243,6 +246,7 @@ impl Raft {
         Some(succeed(members, Index(last), self.node.raft.term, commands))
     }
 
+    /// Handles the end of all writes up to `batch`, and returns the messages that waited for them.
     pub(super) fn on_stored(&mut self, batch: u64) -> Vec<(Peer, Envelope)> {
         let mut done = Vec::new();
         while self.pending_batches.front().is_some_and(|pending| pending.batch <= batch) {

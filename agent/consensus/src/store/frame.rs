@@ -90,7 +90,7 @@ impl Frame {
     }
 }
 
-/// What a torn write cannot have caused.
+/// Damage to a segment that a torn write cannot explain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Damage {
     #[error("it is valid up to byte {valid}, but {synced} bytes were synced")]

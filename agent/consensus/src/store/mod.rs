@@ -155,7 +155,7 @@ pub enum WriteError {
         "consensus log: {call} failed ({cause}); the disk cannot be trusted, the agent stops: check it, then restart"
     )]
     Failed { call: &'static str, cause: io::Error },
-    /// The host did not bring the state that belongs to a snapshot.
+    /// The host did not supply the state that belongs to a snapshot.
     #[error("consensus log: the state at index {0} was not given")]
     StateMissing(u64),
     /// redb refused the transaction.
@@ -241,6 +241,8 @@ impl Storage for LogStore {
 }
 
 impl LogStore {
+    /// Runs `work`, unless an earlier write has failed.
+    ///
     /// After a failure nothing more is written: what is in memory no longer describes the files.
     fn unless_failed<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, redb::Error>) -> Result<T, WriteError> {
         let result = if self.has_failed { Err(redb::Error::PreviousIo) } else { work(self) };
@@ -248,7 +250,7 @@ impl LogStore {
         result.map_err(|error| self.write_error(error))
     }
 
-    /// In format 2, this is the transaction of a checkpoint.
+    /// Writes `batch` in one redb transaction. In format 2 that is a checkpoint, and log records go to the segments.
     fn commit_to_database(&self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
         let mut transaction = self.database().begin_write()?;
         let durability = if sync { redb::Durability::Immediate } else { redb::Durability::None };
@@ -286,7 +288,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The recorded failure names the call that failed; redb's errors after the first only say that there was one.
+    /// Prefers the recorded failure, which names the call that failed: after it, redb only returns `PreviousIo`.
     fn write_error(&self, error: redb::Error) -> WriteError {
         match self.failures().first() {
             Some(failure) if failure.is_full() => WriteError::Full(failure.cause()),
@@ -296,7 +298,8 @@ impl LogStore {
     }
 }
 
-/// Whether losing this write silently would break a promise to other servers.
+/// Whether losing this write silently would break a promise to other servers. In format 2, a batch with such a write
+/// is committed by a checkpoint, which takes two syncs, and one more if the log changes too.
 fn is_guarded(write: &Write) -> bool {
     match write {
         Write::Vote { guard, .. } => *guard,

@@ -31,7 +31,7 @@ pub const REBUILD: &str = "With other servers alive: move the directory raft out
 #[derive(Clone, Copy, Debug)]
 pub struct Identity {
     pub node: Uuid,
-    /// The engine id of the store if it has to be made: random, not zero.
+    /// The engine ID to use if the store has to be created: random, not zero.
     pub fresh: EngineId,
 }
 
@@ -88,6 +88,7 @@ pub struct LogStore {
     pub(super) segments: Option<Segments>,
     pub(super) migration_is_due: bool,
     pub(super) has_failed: bool,
+    /// See [`Self::discarded_bytes`].
     pub(super) discarded: usize,
     pub(super) integrity: Integrity,
 }
@@ -137,8 +138,8 @@ fn default_segment_options(path: &Path) -> SegmentOptions {
     SegmentOptions { directory: Box::new(FileDirectory::beside(path)), segment_bytes: SEGMENT_BYTES, migrate: false }
 }
 
-/// Opens the database in `backend`, or creates one if it is empty. The witness knows why a later call fails. `path` is
-/// for messages only.
+/// Opens the database in `backend`, or creates one if it is empty. The recorder remembers the first I/O error of
+/// any later call. `path` is for messages only.
 ///
 /// # Errors
 /// [`OpenError`], each naming the file.
@@ -224,6 +225,7 @@ impl LogStore {
         damaged(&self.path, format!("{what} does not match its checksum"))
     }
 
+    /// Initializes an empty store, or reads and verifies an existing one. `is_reopened`: see [`reopen_log`].
     pub(super) fn recover(&mut self, identity: Identity, is_reopened: bool) -> Result<Recovered, OpenError> {
         let empty = self.is_empty().map_err(|error| self.damaged(error))?;
         if empty {

@@ -1,5 +1,5 @@
 //! The form of one record: a format byte, a CRC32C over place and payload, the payload. The place is the key it is stored
-//! under, so a record that turns up elsewhere does not open.
+//! under, so a record that turns up elsewhere fails verification.
 
 use crate::Snapshot;
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub(super) fn chunk_place(index: u64, number: u64) -> [u8; 16] {
 
 /// The snapshot and the number of rows that its state has.
 pub(super) fn encode_snapshot(snapshot: &Snapshot, chunks: u64) -> Bytes {
-    postcard::to_allocvec(&(snapshot, chunks)).expect("memory takes every value of our own types").into()
+    postcard::to_allocvec(&(snapshot, chunks)).expect("serializing to a Vec cannot fail").into()
 }
 
 pub(super) fn decode_snapshot(payload: &[u8]) -> Option<(Snapshot, u64)> {

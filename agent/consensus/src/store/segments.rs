@@ -86,6 +86,7 @@ impl Extents {
         self.active.end = suffix.end();
     }
 
+    /// Closes the active segment, and starts an empty one.
     pub(super) fn seal(&mut self) {
         self.sealed.push(std::mem::take(&mut self.active));
     }
@@ -117,7 +118,7 @@ pub(super) struct Segments {
     pub(super) reserved: u64,
     /// Size of the last frame.
     last_bytes: u64,
-    /// What waits for the next sync. It is not written earlier, so that only one frame is ever unsynced.
+    /// The frame that the next sync writes. It is not written earlier, so that only one frame is ever unsynced.
     staged: Frame,
     staged_bytes: usize,
     /// The newest vote, if it is not the one in the database.

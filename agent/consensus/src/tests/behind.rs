@@ -1,7 +1,7 @@
 //! Servers that lag, disks that are slow, and what is sent to them.
 
 use super::world::World;
-use super::{led, level, settled};
+use super::{caught_up, cluster_with_leader, settled};
 use crate::{Algorithm, EngineId, Index};
 
 const ALL: [u64; 3] = [1, 2, 3];

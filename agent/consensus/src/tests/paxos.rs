@@ -1,7 +1,7 @@
-//! What Paxos does otherwise than Raft.
+//! Where Paxos differs from Raft.
 
 use super::world::{World, members};
-use super::{led, level, settled};
+use super::{caught_up, cluster_with_leader, settled};
 use crate::Algorithm::Paxos;
 
 const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
@@ -115,7 +115,7 @@ fn a_slow_voter_that_was_away_takes_part_again_under_load() {
     assert!(world.run_until(1_000, |world| world.acked.contains(&last)));
 }
 
-/// Leaders fall before their entries are decided, members change to any others, and old messages come back.
+/// Leaders fail before their entries are decided, members change to any others, and old messages come back.
 fn run_with_reconfigurations(seed: u64) {
     let mut world = World::new(Paxos, seed, &[1, 2, 3], &[4, 5]);
     world.loss_percent = seed % 3 * 4;
@@ -174,5 +174,5 @@ fn run_with_reconfigurations(seed: u64) {
 #[test]
 fn what_was_decided_outlasts_turmoil() {
     let seeds = std::env::var("LICTOR_SEEDS").ok().and_then(|count| count.parse().ok());
-    (0..seeds.unwrap_or(24)).for_each(turmoil);
+    (0..seeds.unwrap_or(24)).for_each(run_with_reconfigurations);
 }

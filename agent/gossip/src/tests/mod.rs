@@ -325,7 +325,7 @@ fn one_seed_one_run() {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(64))]
 
-    /// Nothing from outside panics: noise, truncated packets, and packets with a byte turned.
+    /// Nothing from outside panics: noise, truncated packets, and packets with a corrupted byte.
     #[test]
     fn noise_is_survived(noise in proptest::collection::vec(proptest::num::u8::ANY, 0..200), at in 0_usize..2000, turn in 1_u8..) {
         thread_local!(static SEEN: Vec<(bool, bytes::Bytes)> = recorded_traffic());
@@ -366,7 +366,7 @@ fn event_request(name: &str) -> EventRequest {
     EventRequest { name: name.to_owned(), payload: vec![7; 200], ..EventRequest::default() }
 }
 
-/// The names of the events that this member has heard, in order.
+/// The names of the events that this member has received, in order.
 fn received_events(world: &World, n: u16) -> Vec<String> {
     let outputs = world.processes[&address(n)].outputs.iter();
     outputs
@@ -464,9 +464,9 @@ fn what_is_too_large_too_much_or_makes_no_sense_is_not_fired() {
         assert_eq!(fired.expect_err("a refusal"), expected);
     };
     check(event_request(""), FireError::NoName);
-    check(EventRequest { tag_filter: "v1".to_owned(), ..announcement("a") }, FireError::TagWithoutService);
-    check(EventRequest { payload: vec![0; 600], ..announcement("a") }, FireError::TooLarge { size: 627 });
-    let unclosed = EventRequest { node_filter: "(".to_owned(), ..announcement("a") };
+    check(EventRequest { tag_filter: "v1".to_owned(), ..event_request("a") }, FireError::TagWithoutService);
+    check(EventRequest { payload: vec![0; 600], ..event_request("a") }, FireError::TooLarge { size: 627 });
+    let unclosed = EventRequest { node_filter: "(".to_owned(), ..event_request("a") };
     let refused = world.with(address(1), |gossip| gossip.fire(now, unclosed)).expect_err("a refusal");
     assert!(refused.to_string().starts_with("Invalid node filter: "), "{refused}");
     let fired = (0..100).filter(|_| world.with(address(1), |gossip| gossip.fire(now, event_request("a"))).is_ok());

@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Members 1..=n, let in and settled.
+    /// A converged cluster of the members 1..=n.
     pub(super) fn cluster(seed: u64, n: u16) -> Self {
         let mut world = Self::new(seed);
         world.grow(n);

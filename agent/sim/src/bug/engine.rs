@@ -53,7 +53,7 @@ fn buggy_engine<E: Engine + Send + ?Sized + 'static>(
 }
 
 fn tick_while_installing(raft: &mut Raft) {
-    if raft.installs() {
+    if raft.is_installing_snapshot() {
         raft.node.tick();
     } else {
         raft.tick();

@@ -13,7 +13,9 @@ enum Change {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct File {
+    /// The content that is certain to survive a power failure.
     synced: Vec<u8>,
+    /// The content that reads return.
     current: Vec<u8>,
     /// Changes since the last sync.
     pending: Vec<Change>,
@@ -52,11 +54,12 @@ impl File {
         }
     }
 
-    /// Keeps a random part of the unsynced changes.
+    /// A power failure: only a random part of the unsynced changes survives.
     pub(super) fn crash(&mut self, rng: &mut Rng) {
         let pending = std::mem::take(&mut self.pending);
         let count = pending.len() as u64;
-        // No change, all, the first ones, or a random selection.
+        // The first changes reach the disk completely, and the next one may be torn. If the disk has reordered them,
+        // any sector of a later one may be written too.
         let complete_count = match rng.below(4) {
             0 => 0,
             1 => count,

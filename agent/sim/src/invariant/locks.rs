@@ -85,7 +85,7 @@ impl Replay {
         };
         // The same step may have given the name to another machine.
         let machine = |store: &Store| store.node(&session.node).map(|node| node.id);
-        let gone = || new_node(&self.store).is_none() || new_node(&self.store) != machine(before);
+        let gone = || machine(&self.store).is_none() || machine(&self.store) != machine(before);
         let reason = match command {
             Command::Session(SessionCommand::Destroy(destroyed)) => *destroyed == id,
             Command::Session(SessionCommand::Expire { id: expired, .. }) => *expired == id && passed,

@@ -1,7 +1,7 @@
 //! Under access control: a client without a token learns nothing and changes nothing, whatever it asks.
 
 use super::schema::Generator;
-use super::{DISRUPTIVE, Failures, World, sound};
+use super::{DISRUPTIVE, Failures, World, valid_request};
 use crate::cluster::until;
 use lictor_agent::rng::Rng;
 use serde_json::json;
@@ -63,7 +63,7 @@ async fn a_client_without_a_token_learns_and_changes_nothing() {
     for operation in world.document.operations().filter(|operation| !DISRUPTIVE.contains(&operation.id())) {
         for _ in 0..ROUNDS {
             let mut generator = Generator { document: &world.document, rng: rng.split(), ids: &ids };
-            let request = sound(&mut generator, operation);
+            let request = valid_request(&mut generator, operation);
             let answer = request
                 .send(world.agent.ip, "")
                 .await

@@ -337,7 +337,7 @@ fn invalid_requests(world: &World, operation: Operation<'_>) -> Vec<(String, Req
 }
 
 fn bodies(document: &Document, body: &Body<'_>) -> Vec<(String, Vec<u8>)> {
-    let valid_request = smallest_value(document, body.schema).to_string();
+    let valid_body = smallest_value(document, body.schema).to_string();
     let mut all: Vec<(String, Vec<u8>)> = invalid_values(document, body.schema)
         .into_iter()
         .map(|(what, value)| (what, value.to_string().into_bytes()))
@@ -348,7 +348,7 @@ fn bodies(document: &Document, body: &Body<'_>) -> Vec<(String, Vec<u8>)> {
         ("not UTF-8", b"{\"Name\":\"\xff\xfe\"}".to_vec()),
         ("too deep", [vec![b'['; deep], vec![b']'; deep]].concat()),
         ("too deep within", [b"{\"x\":".repeat(deep), b"1".to_vec(), vec![b'}'; deep]].concat()),
-        ("cut off", valid_request.as_bytes()[..valid_request.len() - 1].to_vec()),
+        ("cut off", valid_body.as_bytes()[..valid_body.len() - 1].to_vec()),
     ] {
         all.push((what.to_owned(), bytes));
     }
@@ -405,7 +405,7 @@ fn unusual_requests<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(Stri
     };
     let mut all = Vec::new();
     for param in operation.params() {
-        let valid_request = text_of(smallest_value(&world.document, param.schema));
+        let valid = text_of(smallest_value(&world.document, param.schema));
         for length in LONG {
             let long = vec![b'7'; length];
             let request =
@@ -418,9 +418,9 @@ fn unusual_requests<'w>(world: &'w World, operation: Operation<'w>) -> Vec<(Stri
             }
             continue;
         }
-        all.push((format!("{} twice", param.name), with(param.name, &[&valid_request, &valid_request]), Some(param)));
-        all.push((format!("{} twice, then odd", param.name), with(param.name, &[&valid_request, b"?!"]), Some(param)));
-        all.push((format!("{} is odd first", param.name), with(param.name, &[b"?!", &valid_request]), Some(param)));
+        all.push((format!("{} twice", param.name), with(param.name, &[&valid, &valid]), Some(param)));
+        all.push((format!("{} twice, then odd", param.name), with(param.name, &[&valid, b"?!"]), Some(param)));
+        all.push((format!("{} is odd first", param.name), with(param.name, &[b"?!", &valid]), Some(param)));
         all.push((format!("{} is no UTF-8", param.name), with(param.name, &[b"\xff\xfe"]), Some(param)));
         all.push((format!("{} is empty", param.name), with(param.name, &[b""]), Some(param)));
         all.push((format!("without {}", param.name), with(param.name, &[]), Some(param)));
