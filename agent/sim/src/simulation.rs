@@ -19,7 +19,7 @@ const KEYS: u64 = 12;
 /// Longest and shortest duration of the recovery phase, in ns. It ends when the cluster has converged.
 const RECOVERY_MAX: u64 = 180 * SECOND;
 const RECOVERY_MIN: u64 = 35 * SECOND;
-/// Maximum time until a fault restarts what it stopped, in ns.
+/// Maximum time until a node that a fault has stopped is restarted, in ns.
 const RESTART_DELAY_MAX: u64 = 10 * SECOND;
 /// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
 const LOG_BYTES_MAX: usize = 8 << 10;
@@ -33,14 +33,14 @@ pub struct Plan {
     pub seed: u64,
     pub servers: usize,
     pub clients: usize,
-    /// How long faults are injected, in ns.
+    /// Duration of the fault phase, in ns.
     pub rage: u64,
     /// A known bug to inject into every node.
     pub bug: Option<Bug>,
 }
 
 impl Plan {
-    /// The plan of a seed. Every tenth has 5 servers and 20 client agents, the others are smaller.
+    /// The plan of a seed. Every tenth seed has 5 servers and 20 client agents, the others are smaller.
     pub fn of(algorithm: Algorithm, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x0091_a27e);
         let (servers, clients) = match seed % 10 {
@@ -148,17 +148,17 @@ impl Simulation {
         sim
     }
 
-    /// The machines whose operators want them to run.
+    /// The nodes that are meant to run, whether or not they are running now.
     pub fn wanted(&self) -> impl Iterator<Item = (usize, &Node)> {
         self.world.nodes.iter().enumerate().filter(|(_, node)| node.wanted)
     }
 
     /// Whether an observation was made on a server with a damaged log store.
     pub fn damaged(&self, seen: &Seen) -> bool {
-        let when = |corruption: &Corruption| {
+        let is_during = |corruption: &Corruption| {
             corruption.since <= seen.at && corruption.emptied.is_none_or(|emptied| seen.at <= emptied)
         };
-        self.corruptions.iter().any(|corruption| corruption.node == seen.node && when(corruption))
+        self.corruptions.iter().any(|corruption| corruption.node == seen.node && is_during(corruption))
     }
 
     /// Records a fault in the trace and in the run's description.
@@ -201,9 +201,9 @@ impl Simulation {
         let mut choice = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
         for fault in FAULTS {
             if choice < fault.weight {
-                let done = (fault.inject)(self);
-                let name = if done { fault.name } else { "heal" };
-                if !done {
+                let is_injected = (fault.inject)(self);
+                let name = if is_injected { fault.name } else { "heal" };
+                if !is_injected {
                     self.note("the network heals and disks have room".to_owned());
                     self.heal();
                 }
@@ -239,13 +239,13 @@ impl Simulation {
 
     /// The `ModifyIndex` in the last response about this key; 0 if there was none, or no value.
     fn last_modify_index(&self, key: &str) -> u64 {
-        let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
+        let mut indexes = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
             (OpKind::Get { key: theirs, .. }, Some((_, OpResult::Found { modified, .. }))) if theirs == key => {
                 Some(*modified)
             }
             _ => None,
         });
-        answers.next().unwrap_or(0)
+        indexes.next().unwrap_or(0)
     }
 
     pub(super) fn service_operation(&mut self, node: usize) -> usize {

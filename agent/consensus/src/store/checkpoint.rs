@@ -31,8 +31,10 @@ impl LogStore {
 
     /// Commits what is staged, together with the part of `batch` that belongs in the database.
     fn checkpoint(&mut self, batch: &[Write], states: &States) -> Result<(), redb::Error> {
-        self.segments.as_mut().map_or(Ok(()), Segments::flush_provisionally)?;
-        self.transact(batch, states, true)?;
+        if let Some(segments) = &mut self.segments {
+            segments.flush_provisionally()?;
+        }
+        self.commit_to_database(batch, states, true)?;
         if let Some(segments) = &mut self.segments {
             segments.vote = None;
             segments.changed = false;
@@ -52,7 +54,10 @@ impl LogStore {
         if is_new || has_grown {
             self.checkpoint(&[], &States::new())?;
         }
-        Ok(self.segments.as_mut().map_or(Ok(()), |segments| segments.preallocate(segment_bytes))?)
+        if let Some(segments) = &mut self.segments {
+            segments.preallocate(segment_bytes)?;
+        }
+        Ok(())
     }
 
     /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.
@@ -61,11 +66,11 @@ impl LogStore {
         let leftovers = self.options.directory.list();
         let cleared =
             leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.remove_or_orphan(number)));
-        if self.witness().record_unless_exhausted("remove", cleared)?.is_none() {
+        if self.failures().record_unless_exhausted("remove", cleared)?.is_none() {
             return Ok(false);
         }
         let Some(file) = self.create(1)? else { return Ok(false) };
-        self.segments = Some(Segments::new(self.engine, self.witness().clone(), Extents::new(1), file));
+        self.segments = Some(Segments::new(self.engine, self.failures().clone(), Extents::new(1), file));
         Ok(true)
     }
 
@@ -85,7 +90,7 @@ impl LogStore {
             self.checkpoint(&[], &States::new())?;
             for number in released {
                 // A full copy-on-write file system can refuse this. The next start tries again.
-                self.witness().record_unless_exhausted("remove", self.options.directory.remove(number))?;
+                self.failures().record_unless_exhausted("remove", self.options.directory.remove(number))?;
             }
         }
         Ok(())
@@ -93,7 +98,7 @@ impl LogStore {
 
     /// `None`: not now, for lack of space or descriptors.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        self.witness().record_unless_exhausted("create", self.options.directory.create(number))
+        self.failures().record_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 

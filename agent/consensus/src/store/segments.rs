@@ -86,6 +86,7 @@ impl Extents {
         self.active.end = suffix.end();
     }
 
+    /// Closes the active segment, and starts an empty one.
     pub(super) fn seal(&mut self) {
         self.sealed.push(std::mem::take(&mut self.active));
     }
@@ -107,7 +108,7 @@ impl Extents {
 /// See the module documentation.
 pub(super) struct Segments {
     engine: EngineId,
-    witness: FailureRecorder,
+    failures: FailureRecorder,
     pub(super) extents: Extents,
     /// The active segment.
     file: Box<dyn StorageBackend>,
@@ -117,7 +118,7 @@ pub(super) struct Segments {
     pub(super) reserved: u64,
     /// Size of the last frame.
     last_bytes: u64,
-    /// What waits for the next sync. It is not written earlier, so that only one frame is ever unsynced.
+    /// The frame that the next sync writes. It is not written earlier, so that only one frame is ever unsynced.
     staged: Frame,
     staged_bytes: usize,
     /// The newest vote, if it is not the one in the database.
@@ -130,13 +131,13 @@ impl Segments {
     /// `file` has only zeros after its last frame.
     pub(super) fn new(
         engine: EngineId,
-        witness: FailureRecorder,
+        failures: FailureRecorder,
         extents: Extents,
         file: Box<dyn StorageBackend>,
     ) -> Self {
         Self {
             engine,
-            witness,
+            failures,
             allocated: extents.active.length,
             extents,
             file,
@@ -192,9 +193,9 @@ impl Segments {
         }
         let origin = Origin { engine: self.engine, segment: self.extents.last() };
         let offset = self.extents.active.length;
-        let bytes = origin.seal(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
-        self.witness.record("write", self.file.write(offset, &bytes))?;
-        self.witness.record("sync", self.file.sync_data())?;
+        let bytes = origin.add_header(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
+        self.failures.record("write", self.file.write(offset, &bytes))?;
+        self.failures.record("sync", self.file.sync_data())?;
         for suffix in &frame.suffixes {
             self.extents.add(suffix);
         }
@@ -231,10 +232,10 @@ impl Segments {
             return Ok(false);
         }
         let grown = self.file.set_len(segment_bytes.max(self.allocated));
-        if self.witness.record_unless_exhausted("grow", grown)?.is_none() {
+        if self.failures.record_unless_exhausted("grow", grown)?.is_none() {
             return Ok(false);
         }
-        self.witness.record("sync", self.file.sync_data())?;
+        self.failures.record("sync", self.file.sync_data())?;
         self.reserved = segment_bytes;
         Ok(true)
     }
@@ -253,11 +254,11 @@ impl Segments {
         while self.allocated < goal {
             let count = PAGE - self.allocated % PAGE;
             let written = self.file.write(self.allocated, &[0; PAGE as usize][..count as usize]);
-            if self.witness.record_unless_exhausted("write", written)?.is_none() {
+            if self.failures.record_unless_exhausted("write", written)?.is_none() {
                 return Ok(());
             }
             self.allocated += count;
         }
-        self.witness.record("sync", self.file.sync_data())
+        self.failures.record("sync", self.file.sync_data())
     }
 }

@@ -36,7 +36,8 @@ fn every_field_has_a_row() {
 
 async fn check_rows(program: String) {
     let (mesh, client) = Mesh::with_client(program, 1).await;
-    let (api, web) = (mesh.service(&client, 20, "api", &[]).await, mesh.service(&client, 21, "web", &["api"]).await);
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let web = mesh.service(&client, 21, "web", &["api"]).await;
     mesh.intention("web", "*", json!({"Action": "allow"})).await;
     mesh.entry(json!({"Kind": "jwt-provider", "Name": "p", "JSONWebKeySet": {"Local": {"JWKS": "e30="}}})).await;
     let http = &mesh.secure.cluster.http;
@@ -56,11 +57,13 @@ async fn check_rows(program: String) {
             [kind, name @ "global"] => {
                 mesh.entry(json!({"Kind": kind, "Name": name, "Config": {"protocol": "http"}})).await
             }
-            [kind, name] => drop(mesh.secure.order("DELETE", &format!("/v1/config/{kind}/{name}"), Value::Null).await),
+            [kind, name] => {
+                drop(mesh.secure.admin_request("DELETE", &format!("/v1/config/{kind}/{name}"), Value::Null).await)
+            }
         }
     }
     until("traffic at the end", async || passes().await.then_some(())).await;
-    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
+    mesh.secure.admin_request("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
     // These end the proxy's blocking queries, also that for an entry that did not exist.
     mesh.entry(json!({"Kind": "mesh"})).await;
     mesh.intention("other", "api", json!({"Action": "allow"})).await;
