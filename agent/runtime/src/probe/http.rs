@@ -216,17 +216,17 @@ impl Execution<'_> {
         let mut url = Url::parse(&with_host(&probe.url))?;
         let mut method = Method::from_bytes(probe.method.as_bytes())?;
         let mut headers = headers(&probe.headers)?;
-        if !url.username().is_empty() || url.password().is_some() {
-            let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
-            let credentials = BASE64_STANDARD.encode(Cow::from(percent_decode_str(&credentials)));
-            headers.entry(AUTHORIZATION).or_insert(format!("Basic {credentials}").parse()?);
-        }
         for _ in 0..=REDIRECTS_MAX {
             if !matches!(url.scheme(), "http" | "https") {
                 return match self.monitor {
                     Some(_) => Ok(Outcome::Forbidden("monitors request only http and https URLs".to_owned())),
                     None => Err("URL scheme is not allowed".into()),
                 };
+            }
+            if !url.username().is_empty() || url.password().is_some() {
+                let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+                let credentials = BASE64_STANDARD.encode(Cow::from(percent_decode_str(&credentials)));
+                headers.entry(AUTHORIZATION).or_insert(format!("Basic {credentials}").parse()?);
             }
             let step = match self.proxy_for(&url, &probe) {
                 Some(proxy) => {
@@ -315,7 +315,7 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
 /// Where a response redirects to.
 fn redirect(from: &Url, response: &Response) -> Option<Url> {
     let to = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
-    from.join(to.to_str().ok()?).ok()
+    from.join(std::str::from_utf8(to.as_bytes()).ok()?).ok()
 }
 
 /// The host of a URL, with its port if that is not the usual one.

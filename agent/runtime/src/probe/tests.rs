@@ -122,6 +122,18 @@ async fn only_307_and_308_keep_the_method() {
 }
 
 #[tokio::test]
+async fn a_redirect_may_have_credentials_and_any_utf_8() {
+    with_rustls();
+    let end = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
+    let (target, task) = server(vec![end]).await;
+    let redirect = format!("HTTP/1.1 302 Found\r\nlocation: http://u:pw@{target}/état\r\nconnection: close\r\n\r\n");
+    let (address, _first) = server(vec![redirect]).await;
+    assert!(matches!(run(http(format!("http://other:secret@{address}/"))).await, Outcome::Answered { code: 200, .. }));
+    let request = task.await.unwrap().remove(0);
+    assert!(request.starts_with("get /%c3%a9tat ") && request.contains("authorization: basic dtpwdw=="), "{request}");
+}
+
+#[tokio::test]
 async fn a_loop_of_redirects_fails() {
     with_rustls();
     let redirect = "HTTP/1.1 302 Found\r\nlocation: /\r\nconnection: close\r\n\r\n".to_owned();
