@@ -1,26 +1,42 @@
 //! Released functions that the agent itself no longer calls.
 
-use crate::acl::{TokenError, TokenResolver};
+use crate::acl::{Permissions, TokenError, TokenResolver};
 use crate::ca::authority;
 use crate::ca::identity::AgentIdentity;
-use crate::cache::rows::{of_own_node, visible_rows};
+use crate::cache::rows::{self, of_own_node, visible_rows};
+use crate::call::{Encoding, Subject};
 use crate::dispatch;
 use crate::host::{Host, sleep};
+use crate::hub::{self, Found};
 use crate::rpc::{Answered, AskedPart, Forwarded, Malformed, News, decode_with_rows};
 use crate::tasks::join::{FIRST_DELAY, gave_up, request};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
-use lictor_catalog::model::folded;
+use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::{Authority, Scope, Store};
 use lictor_config::DownPolicy;
 use lictor_core::act::AgentAction;
-use lictor_core::view::View;
+use lictor_core::view::{LocalView, View};
+use lictor_local::checks::Outcome;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Responds to a request that another agent forwarded.
 pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
     dispatch::serve_forwarded(host, forwarded, false).await
+}
+
+/// Evaluates and encodes a read at once.
+pub fn find(view: &Arc<View>, local: &LocalView, read: (&Subject, &Encoding, &Permissions), datacenter: &str) -> Found {
+    let (subject, encoding, permissions) = read;
+    hub::find(view, local, subject, encoding, permissions, datacenter)
+}
+
+/// The outcome of an alias check of a node and a service.
+pub async fn alias_status<H: Host>(host: &H, target: (&str, &str), token: Secret) -> Outcome {
+    let (node, service) = target;
+    rows::alias_status(host, node, service, token).await
 }
 
 /// Joins through `names` until it works once. Gives up after `tries` (0: never).

@@ -33,7 +33,7 @@ pub(crate) fn call(bytes: &[u8]) -> Verdict {
                 read.blocking.is_none_or(|blocking| blocking.wait <= world.facts.config.http_config.max_query_time),
                 "waits are bounded"
             );
-            let found = hub::find(&world.view, &world.local, (&read.subject, &read.encoding, &read.may), "dc1");
+            let found = hub::find(&world.view, &world.local, &read.subject, &read.encoding, &read.may, "dc1");
             is_sound(&answer::read_reply(&read, found.index, &found.encoded, answer::Freshness::default(), false))
         }
         Plan::Write(command, how) => written(&world.view.store, command, how),
@@ -117,7 +117,7 @@ fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) 
         };
         let call = read(format!("GET {query}\n\n").as_bytes()).expect("a sound request");
         if let Plan::Read(read) = plan(&world.context(), &call) {
-            let found = hub::find(&world.view, &world.local, (&read.subject, &read.encoding, &read.may), "dc1");
+            let found = hub::find(&world.view, &world.local, &read.subject, &read.encoding, &read.may, "dc1");
             let _ =
                 is_sound(&answer::read_reply(&read, found.index, &found.encoded, answer::Freshness::default(), false));
         }

@@ -61,11 +61,9 @@ pub mod forward {
         Submitter as By, authorize_backup as may_save, identify, identify_locally as identify_here, submit,
         submit_forwarded,
     };
-    pub use lictor_api::cache::rows::{
-        alias_status as aliased, fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen,
-    };
+    pub use lictor_api::cache::rows::{fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen};
     pub use lictor_api::cache::views::next_follow_message as changes;
-    pub use lictor_api::compat::{join, seen_by_agent, serve_forwarded};
+    pub use lictor_api::compat::{alias_status as aliased, join, seen_by_agent, serve_forwarded};
     pub use lictor_api::dispatch::write::action_response as acted;
     pub use lictor_api::dispatch::{is_route_authorized as admits, serve};
     pub use lictor_api::forward::{
@@ -279,8 +277,9 @@ pub mod http {
 }
 
 pub mod hub {
+    pub use lictor_api::compat::find;
     pub use lictor_api::hub::{
-        Counters, Found, Full, Hub, Recent, Unheard, WAITERS_MAX, WaitId, Waiter, find, is_news_of_own,
+        Counters, Found, Full, Hub, Recent, Unheard, WAITERS_MAX, WaitId, Waiter, is_news_of_own,
     };
 }
 

@@ -320,7 +320,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let view = Arc::new(View { store: (*rows.store).clone(), ..View::default() });
         let datacenter = &self.host.facts().config.datacenter;
         let found =
-            hub::find(&view, &self.host.local(), (&read.subject, &read.encoding, &Permissions::default()), datacenter);
+            hub::find(&view, &self.host.local(), &read.subject, &read.encoding, &Permissions::default(), datacenter);
         let read = Read { consistency: Consistency::Stale, ..read };
         let reply = answer::read_reply(
             &read,

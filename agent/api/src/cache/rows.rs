@@ -90,7 +90,7 @@ pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: imp
 }
 
 /// The status of an alias check of a node, or of a service on it, as far as the check's token may see them.
-pub async fn alias_status<H: Host>(host: &H, (node, service): (&str, &str), token: Secret) -> Outcome {
+pub async fn alias_status<H: Host>(host: &H, node: &str, service: &str, token: Secret) -> Outcome {
     let token = host.speakers().credential(&Credential::Given(token));
     let Some(rows) = fetch_rows(host, &Scope::Node(node.to_owned()), &token, false).await else {
         return Outcome::Lacking(format!("no server could be asked about node {node}"));

@@ -187,7 +187,7 @@ impl World {
     fn read(&self, read: &Read) -> Reply {
         let view = Arc::new(self.view.clone());
         let hub::Found { index, encoded, .. } =
-            hub::find(&view, &self.local, (&read.subject, &read.encoding, &read.may), &self.facts.config.datacenter);
+            hub::find(&view, &self.local, &read.subject, &read.encoding, &read.may, &self.facts.config.datacenter);
         answer::read_reply(read, index, &encoded, Freshness::of(&self.view, Instant(5_000_000_000)), false)
     }
 

@@ -86,7 +86,9 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Autho
 pub fn find(
     view: &Arc<View>,
     local: &LocalView,
-    (subject, encoding, permissions): (&Subject, &Encoding, &Permissions),
+    subject: &Subject,
+    encoding: &Encoding,
+    permissions: &Permissions,
     datacenter: &str,
 ) -> Found {
     let noting = Noting::new(permissions);

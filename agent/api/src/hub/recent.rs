@@ -35,7 +35,7 @@ pub(super) struct Cache {
 impl Recent {
     /// Evaluates and encodes a read, unless its result is cached for this state; `true`: it was.
     pub fn find(&self, view: &Arc<View>, local: &LocalView, read: &Read, datacenter: &str) -> (Found, bool) {
-        let found = || find(view, local, (&read.subject, &read.encoding, &read.may), datacenter);
+        let found = || find(view, local, &read.subject, &read.encoding, &read.may, datacenter);
         if !is_cacheable(&read.subject) {
             return (found(), false);
         }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     fn answer(view: &Arc<View>, key: &Key) -> Found {
-        find(view, &LocalView::default(), (&key.0, &key.1, &key.2), "dc1")
+        find(view, &LocalView::default(), &key.0, &key.1, &key.2, "dc1")
     }
 
     fn view(applied: u64, epoch: u64) -> Arc<View> {

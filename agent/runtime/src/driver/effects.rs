@@ -111,7 +111,7 @@ impl EffectRunner {
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 task::spawn(async move {
-                    let outcome = rows::alias_status(&*dispatcher, (&node, &service), token).await;
+                    let outcome = rows::alias_status(&*dispatcher, &node, &service, token).await;
                     let _ = dispatcher.handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
                 });
             }

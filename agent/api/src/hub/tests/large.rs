@@ -302,7 +302,7 @@ proptest! {
     fn a_watcher_gets_what_a_plain_read_would(key in key(), steps in prop::collection::vec(step(), 1..80)) {
         let mut bench = Bench::new(6);
         let read = |view: &Arc<View>| {
-            let found = find(view, &LocalView::default(), (&key.0, &key.1, &key.2), "dc1");
+            let found = find(view, &LocalView::default(), &key.0, &key.1, &key.2, "dc1");
             (found.index, text(&found.encoded), found.filtered)
         };
         let mut states = vec![read(&bench.view)];
