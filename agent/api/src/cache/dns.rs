@@ -30,8 +30,8 @@ pub struct DnsRows {
 }
 
 enum Origin {
-    Catalog(Arc<View>),
-    View(Arc<Store>),
+    Replica(Arc<View>),
+    Partial(Arc<Store>),
     Remote(RemoteRows),
 }
 
@@ -48,8 +48,8 @@ impl Deref for DnsRows {
 
     fn deref(&self) -> &Store {
         match &self.origin {
-            Origin::Catalog(view) => &view.store,
-            Origin::View(store) => store,
+            Origin::Replica(view) => &view.store,
+            Origin::Partial(store) => store,
             Origin::Remote(remote) => &remote.store,
         }
     }
@@ -57,7 +57,7 @@ impl Deref for DnsRows {
 
 impl From<CachedRows> for DnsRows {
     fn from(CachedRows { store, age, version }: CachedRows) -> Self {
-        Self { origin: Origin::View(store), age, version }
+        Self { origin: Origin::Partial(store), age, version }
     }
 }
 
@@ -91,6 +91,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         }
         let view = host.view();
         let now = host.now();
+        // A server that lags behind the leader uses rows that it has recently fetched from there.
         if view.leader_ahead(now).is_some() {
             return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
         }
@@ -101,6 +102,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         self.own_rows(view, scope, age).map(Some)
     }
 
+    /// Waits for the rows for which [`Self::load`] returned `None`.
     pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
@@ -149,11 +151,11 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         self.own_rows(view, scope, age)
     }
 
-    /// Fails if the token does not exist.
+    /// The rows from this server's replica that the DNS token may see. Fails if the token does not exist.
     fn own_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
         let version = view.applied.0;
         if !self.host.speakers().enabled() {
-            return Ok(DnsRows { origin: Origin::Catalog(view), age, version });
+            return Ok(DnsRows { origin: Origin::Replica(view), age, version });
         }
         let token = self.host.speakers().secret_for_dns();
         let rows = match scope {
@@ -162,6 +164,6 @@ impl<'a, H: Host> DnsLookup<'a, H> {
             _ => identify_locally(self.host, &view, &token)
                 .map(|caller| self.state.server_views.get(&view, &caller.may, scope)),
         };
-        Ok(DnsRows { origin: Origin::View(rows.or(Err(Unavailable))?), age, version })
+        Ok(DnsRows { origin: Origin::Partial(rows.or(Err(Unavailable))?), age, version })
     }
 }

@@ -108,6 +108,7 @@ impl EffectRunner {
                 // Freeing a large catalog takes long.
                 tokio::task::spawn_blocking(move || drop(store));
             }
+            // An alias of another node reads the catalog, which the prober cannot.
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 task::spawn(async move {
@@ -267,6 +268,7 @@ impl EffectRunner {
         }
     }
 
+    /// Sends a write of anti-entropy to the leader. Its result returns as an event.
     fn push(&self, ticket: SyncTicket, command: Command, credential: Credential) {
         let dispatcher = Arc::clone(&self.dispatcher);
         task::spawn(async move {
@@ -279,6 +281,7 @@ impl EffectRunner {
         });
     }
 
+    /// Reads this node's rows for anti-entropy. They return as an event.
     fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {
         let dispatcher = Arc::clone(&self.dispatcher);
         task::spawn(async move {
