@@ -1,7 +1,7 @@
 //! Messages from peers and records from disk, at the decoders and in a running engine: see `lictor_agent::malformed`.
 
 use super::bootstrap::{Bootstrap, Candidate, Message as BootstrapMessage, Output, PromiseDecodeError};
-use super::raft::codec::{Entry, Handle, Vote};
+use super::raft::codec::{Entry, SnapshotHandle, Vote};
 use super::raft::{Raft, bootstrap};
 use super::store::Recovered;
 use super::{
@@ -102,8 +102,8 @@ pub fn record(bytes: &[u8]) -> Verdict {
         start(&snapshot, bytes, &[]);
         accepted = true;
     }
-    if let Ok(handle) = Handle::decode(bytes) {
-        assert_round_trip(&handle, Handle::encode, Handle::decode);
+    if let Ok(handle) = SnapshotHandle::decode(bytes) {
+        assert_round_trip(&handle, SnapshotHandle::encode, SnapshotHandle::decode);
         let found = Snapshot { index: Index(handle.index), engine: Bytes::copy_from_slice(bytes), ..snapshot };
         let vote = Vote { term: handle.term, vote: 0, commit: handle.index }.encode();
         start(&found, &vote, &[]);

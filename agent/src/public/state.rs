@@ -60,7 +60,9 @@ pub mod consensus {
     pub mod raft {
         pub use lictor_consensus::raft::Raft;
         pub mod codec {
-            pub use lictor_consensus::raft::codec::{Change, Conf, Entry, Handle, Malformed, Message, Names};
+            pub use lictor_consensus::raft::codec::{
+                Change, Conf, Entry, Malformed, Message, NodeIds as Names, SnapshotHandle as Handle,
+            };
         }
     }
     pub mod store {

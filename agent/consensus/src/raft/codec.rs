@@ -15,7 +15,7 @@ use uuid::Uuid;
 const FORMAT: u8 = 1;
 
 /// The node ID of each member, by its engine ID.
-pub type Names = BTreeMap<u64, Uuid>;
+pub type NodeIds = BTreeMap<u64, Uuid>;
 
 /// The error for a message or record that cannot be decoded, or fails validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct Message {
     entries: Vec<Entry>,
     commit: u64,
     commit_term: u64,
-    pub(crate) snapshot: Option<Handle>,
+    pub(crate) snapshot: Option<SnapshotHandle>,
     reject: bool,
     reject_hint: u64,
     context: Bytes,
@@ -113,7 +113,7 @@ pub(crate) enum ChangeKind {
 
 /// The metadata of a snapshot: its last index and term, and the configuration there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Handle {
+pub struct SnapshotHandle {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) conf: Conf,
@@ -168,7 +168,7 @@ impl Message {
     /// `None` for what must not be sent: local messages and forwarded proposals.
     pub(crate) fn of(mut message: pb::Message) -> Option<Self> {
         let kind = KINDS.iter().find(|(_, theirs)| *theirs == message.get_msg_type())?.0;
-        let snapshot = (kind == Kind::Snapshot).then(|| Handle::of(message.get_snapshot()));
+        let snapshot = (kind == Kind::Snapshot).then(|| SnapshotHandle::of(message.get_snapshot()));
         Some(Self {
             kind,
             to: message.to,
@@ -279,7 +279,7 @@ impl Entry {
 }
 
 impl Change {
-    pub(crate) fn new(changes: Vec<(ChangeKind, u64)>, names: &Names) -> Self {
+    pub(crate) fn new(changes: Vec<(ChangeKind, u64)>, names: &NodeIds) -> Self {
         Self { transition: Transition::Auto, changes, names: names.iter().map(|(id, node)| (*id, *node)).collect() }
     }
 
@@ -332,7 +332,7 @@ impl Change {
     }
 }
 
-impl Handle {
+impl SnapshotHandle {
     pub(crate) fn of(snapshot: &pb::Snapshot) -> Self {
         let meta = snapshot.get_metadata();
         Self {
@@ -477,7 +477,7 @@ mod tests {
 
     #[test]
     fn a_change_keeps_its_meaning_through_the_mirror() {
-        let names = Names::from([(1, Uuid::from_u128(1)), (7, Uuid::from_u128(7))]);
+        let names = NodeIds::from([(1, Uuid::from_u128(1)), (7, Uuid::from_u128(7))]);
         let change = Change::new(vec![(ChangeKind::Voter, 7), (ChangeKind::Remove, 2)], &names);
         let entry = Entry { index: 9, term: 3, content: EntryContent::Change(change) };
         let engine = Entry::decode(&entry.encode()).and_then(Entry::into_engine).expect("sane");
@@ -503,7 +503,7 @@ mod tests {
                 let _ = message.into_engine(1, 2);
             }
             let _ = Entry::decode(&bytes);
-            let _ = Handle::decode(&bytes);
+            let _ = SnapshotHandle::decode(&bytes);
         }
     }
 }

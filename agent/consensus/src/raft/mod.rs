@@ -18,7 +18,7 @@ use super::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Index, Member, Members, News, Peer, Ready, Refused, Snapshot,
 };
 use bytes::Bytes;
-use codec::{Change, ChangeKind, Conf, Handle, Names, Vote};
+use codec::{Change, ChangeKind, Conf, NodeIds, SnapshotHandle, Vote};
 use lictor_base::rng::Rng;
 use raft::eraftpb as pb;
 use raft::{RawNode, SnapshotStatus, StateRole};
@@ -37,9 +37,9 @@ pub struct Raft {
     timeout_chosen_for: (StateRole, u64),
     /// Ticks for which vote requests are dropped after a restart, since a leader's lease may rest on this server.
     vote_ban_ticks: u64,
-    names: Names,
+    names: NodeIds,
     /// Configurations by the index from which they hold, the one at the last snapshot first.
-    confs: VecDeque<(u64, Conf, Names)>,
+    confs: VecDeque<(u64, Conf, NodeIds)>,
     /// Committed, but not yet returned to the host.
     undelivered: VecDeque<Delivery>,
     /// The last index that was returned to the host to apply.
@@ -54,7 +54,7 @@ pub struct Raft {
     written_vote: Vote,
     /// The last vote record that is known to be on disk.
     durable_vote: Vote,
-    compaction: Option<Handle>,
+    compaction: Option<SnapshotHandle>,
     /// The log store may discard the records before this index.
     discarded_before: u64,
     /// The epoch of the last leadership transfer.
@@ -323,11 +323,11 @@ impl Raft {
     }
 
     /// The changes from the current members to the target ones, and the nodes of the latter.
-    fn membership_changes(&self, target: &Members) -> Result<(Vec<(ChangeKind, u64)>, Names), Refused> {
+    fn membership_changes(&self, target: &Members) -> Result<(Vec<(ChangeKind, u64)>, NodeIds), Refused> {
         let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect::<BTreeSet<u64>>();
         let voters = ids(&target.voters);
         let learners = ids(&target.learners);
-        let names: Names = target.all().map(|member| (member.engine.0, member.node)).collect();
+        let names: NodeIds = target.all().map(|member| (member.engine.0, member.node)).collect();
         if !target.is_sane() {
             return Err(Refused::Malformed);
         }

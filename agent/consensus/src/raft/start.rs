@@ -1,7 +1,7 @@
 //! Starting a Raft engine: from what the log store recovered, or as one of the first servers of a new cluster.
 
 use super::Raft;
-use super::codec::{Conf, Entry, Handle, Vote};
+use super::codec::{Conf, Entry, SnapshotHandle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
 use super::storage::MemoryStorage;
 use crate::store::Recovered;
@@ -35,7 +35,7 @@ fn initial_snapshot(members: &Members, index: Index, term: u64) -> Snapshot {
     let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
     let conf = Conf { voters: ids(&sorted.voters), learners: ids(&sorted.learners), ..Conf::default() };
     let names = sorted.all().map(|member| (member.engine.0, member.node)).collect();
-    Snapshot { index, members: members.clone(), engine: Handle { index: index.0, term, conf, names }.encode() }
+    Snapshot { index, members: members.clone(), engine: SnapshotHandle { index: index.0, term, conf, names }.encode() }
 }
 
 impl Raft {
@@ -50,7 +50,7 @@ impl Raft {
         if id.0 == 0 {
             return Err(RecoverError::Id);
         }
-        let handle = found.snapshot.as_ref().map(|snapshot| Handle::decode(&snapshot.engine)).transpose();
+        let handle = found.snapshot.as_ref().map(|snapshot| SnapshotHandle::decode(&snapshot.engine)).transpose();
         let handle = handle.map_err(|_malformed| RecoverError::Snapshot)?;
         let vote = found.vote.as_deref().map(Vote::decode).transpose().map_err(|_malformed| RecoverError::Vote)?;
         let base = handle.as_ref().map_or((0, 0), |handle| (handle.index, handle.term));

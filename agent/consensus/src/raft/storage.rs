@@ -2,7 +2,7 @@
 //! that was away for a moment need not be sent the whole state. This is only a copy for reading; the log store makes it
 //! durable.
 
-use super::codec::Handle;
+use super::codec::SnapshotHandle;
 use crate::trailing::Trailing;
 use raft::eraftpb as pb;
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
@@ -19,7 +19,7 @@ const FREED_AT_ONCE: usize = 2048;
 pub struct MemoryStorage {
     pub(crate) hard: pb::HardState,
     /// `None` on a server that does not belong to a cluster yet.
-    pub(crate) snapshot: Option<Handle>,
+    pub(crate) snapshot: Option<SnapshotHandle>,
     pub(crate) trailing: Trailing,
     /// The index and the term of the entry before the first one here.
     start: (u64, u64),
@@ -38,7 +38,7 @@ impl MemoryStorage {
     /// `entries` must have no gap. They begin after the snapshot, or with some that it covers.
     pub(crate) fn new(
         hard: pb::HardState,
-        snapshot: Option<Handle>,
+        snapshot: Option<SnapshotHandle>,
         mut entries: VecDeque<pb::Entry>,
         trailing: Trailing,
     ) -> Self {
@@ -102,7 +102,7 @@ impl MemoryStorage {
         self.forgotten -= count;
     }
 
-    pub(crate) fn install(&mut self, snapshot: Handle) {
+    pub(crate) fn install(&mut self, snapshot: SnapshotHandle) {
         self.entries.clear();
         self.forgotten = 0;
         self.bytes = 0;
@@ -112,7 +112,7 @@ impl MemoryStorage {
     }
 
     /// Takes a snapshot that lies inside the log.
-    pub(crate) fn compact(&mut self, snapshot: Handle) {
+    pub(crate) fn compact(&mut self, snapshot: SnapshotHandle) {
         self.needs_new_snapshot.set(false);
         self.snapshot = Some(snapshot);
         self.forget();

@@ -1,7 +1,7 @@
 //! One turn of the engine: its effects in the order that keeps them safe (`ready`), and what follows once they are on the
 //! disk (`stored`).
 
-use super::codec::{Change, Entry, Handle, Vote};
+use super::codec::{Change, Entry, SnapshotHandle, Vote};
 use super::{Committed, Delivery, PendingBatch, Raft, succeed};
 use crate::{Batch, Claim, Envelope, Index, Members, Peer, Ready, Snapshot, Write};
 use bytes::Bytes;
@@ -84,7 +84,7 @@ impl Raft {
     /// The engine replaced its log with a snapshot. The commit index that it writes in the same batch is never below
     /// it.
     fn install(&mut self, snapshot: &pb::Snapshot, turn: &mut Ready) -> Snapshot {
-        let handle = Handle::of(snapshot);
+        let handle = SnapshotHandle::of(snapshot);
         self.names = handle.names.iter().copied().collect();
         self.confs.clear();
         self.confs.push_back((handle.index, handle.conf.clone(), self.names.clone()));
@@ -97,7 +97,7 @@ impl Raft {
         snapshot
     }
 
-    fn snapshot_of(&self, handle: &Handle) -> Snapshot {
+    fn snapshot_of(&self, handle: &SnapshotHandle) -> Snapshot {
         Snapshot { index: Index(handle.index), members: self.members(&handle.conf), engine: handle.encode() }
     }
 
@@ -216,7 +216,7 @@ impl Raft {
     }
 
     /// The snapshot handle for an applied index above the last snapshot.
-    pub(super) fn handle_at(&self, index: u64) -> Option<Handle> {
+    pub(super) fn handle_at(&self, index: u64) -> Option<SnapshotHandle> {
         let log = &self.node.raft.raft_log;
         let base = self.node.raft.store().snapshot.as_ref()?.index;
         // While a received snapshot is on its way to the disk, what the host has applied lies below it.
@@ -225,7 +225,7 @@ impl Raft {
         }
         let (_, conf, names) = self.confs.iter().rev().find(|(from, ..)| *from <= index)?;
         let names = names.iter().map(|(id, node)| (*id, *node)).collect();
-        Some(Handle { index, term: log.term(index).ok()?, conf: conf.clone(), names })
+        Some(SnapshotHandle { index, term: log.term(index).ok()?, conf: conf.clone(), names })
     }
 
     /// Everything after what was delivered, and a snapshot at the end of the log with only these members.
