@@ -312,9 +312,9 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
     Outcome::Answered { code: code.as_u16(), reason, body: body.finish() }
 }
 
-/// Where a response redirects to.
+/// Where a response redirects to. As in Go, one with an empty `Location` is final.
 fn redirect(from: &Url, response: &Response) -> Option<Url> {
-    let to = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+    let to = response.headers().get(LOCATION).filter(|to| !to.is_empty() && response.status().is_redirection())?;
     from.join(std::str::from_utf8(to.as_bytes()).ok()?).ok()
 }
 

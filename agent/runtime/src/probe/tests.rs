@@ -134,6 +134,15 @@ async fn a_redirect_may_have_credentials_and_any_utf_8() {
 }
 
 #[tokio::test]
+async fn an_empty_location_is_not_followed() {
+    with_rustls();
+    let (address, _task) =
+        server(vec!["HTTP/1.1 302 Found\r\nlocation: \r\nconnection: close\r\n\r\n".to_owned()]).await;
+    let outcome = run(http(format!("http://{address}/"))).await;
+    assert!(matches!(outcome, Outcome::Answered { code: 302, .. }), "{outcome:?}");
+}
+
+#[tokio::test]
 async fn a_loop_of_redirects_fails() {
     with_rustls();
     let redirect = "HTTP/1.1 302 Found\r\nlocation: /\r\nconnection: close\r\n\r\n".to_owned();
