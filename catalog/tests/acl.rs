@@ -42,13 +42,15 @@ impl Scene {
 }
 
 fn policy(id: u128, rules: &[Rule]) -> AclRow {
-    let (id, name) = (Uuid::from_u128(id), format!("p{id}"));
+    let name = format!("p{id}");
+    let id = Uuid::from_u128(id);
     AclRow::Policy(Arc::new(AclPolicy { id, name, rules: rules.to_vec(), ..AclPolicy::default() }))
 }
 
 fn role(id: u128, policies: &[u128]) -> AclRow {
     let policies = policies.iter().map(|id| Uuid::from_u128(*id)).collect();
-    let (id, name) = (Uuid::from_u128(id), format!("r{id}"));
+    let name = format!("r{id}");
+    let id = Uuid::from_u128(id);
     AclRow::Role(Arc::new(AclRole { id, name, grants: Grants { policies, ..Grants::default() }, ..AclRole::default() }))
 }
 

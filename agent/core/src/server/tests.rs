@@ -41,13 +41,13 @@ fn server(id: u64, engine: u64, status: MemberStatus) -> Member {
 }
 
 #[derive(Default)]
-struct Desk {
+struct TestLeader {
     store: Store,
     index: u64,
     reconciler: Reconciler,
 }
 
-impl Desk {
+impl TestLeader {
     fn apply(&mut self, command: Command) {
         self.index += 1;
         self.store.apply(Index(self.index), &Entry { time_ms: 0, id: 0, command });
@@ -88,52 +88,52 @@ fn the_level_of_segments_waits_for_a_server_that_is_down() {
 
 #[test]
 fn each_status_has_its_row() {
-    let mut desk = Desk::default();
+    let mut leader = TestLeader::default();
     let mut members = vec![member("web", 7, MemberStatus::Alive), server(1, 11, MemberStatus::Alive)];
-    assert_eq!(desk.settle(0, &members), 2);
-    assert_eq!(desk.health("web"), Some(Status::Passing));
-    assert_eq!(desk.store.service("s1", "consul").map(|service| service.port), Some(8300));
-    assert!(desk.store.service("web", "consul").is_none());
+    assert_eq!(leader.settle(0, &members), 2);
+    assert_eq!(leader.health("web"), Some(Status::Passing));
+    assert_eq!(leader.store.service("s1", "consul").map(|service| service.port), Some(8300));
+    assert!(leader.store.service("web", "consul").is_none());
     members[0].status = MemberStatus::Suspect;
-    assert_eq!(desk.settle(1, &members), 0, "a suspect is not dead yet");
+    assert_eq!(leader.settle(1, &members), 0, "a suspect is not dead yet");
     members[0].status = MemberStatus::Dead;
-    assert_eq!(desk.settle(2, &members), 1);
-    assert_eq!(desk.health("web"), Some(Status::Critical));
-    assert!(desk.store.node("web").is_some(), "its node is kept");
+    assert_eq!(leader.settle(2, &members), 1);
+    assert_eq!(leader.health("web"), Some(Status::Critical));
+    assert!(leader.store.node("web").is_some(), "its node is kept");
     members[0].status = MemberStatus::Alive;
-    desk.settle(3, &members);
+    leader.settle(3, &members);
     members[0].status = MemberStatus::Left;
-    assert_eq!(desk.settle(4, &members), 1);
-    assert!(desk.store.node("web").is_none());
+    assert_eq!(leader.settle(4, &members), 1);
+    assert!(leader.store.node("web").is_none());
     members[1].status = MemberStatus::Left;
-    assert_eq!(desk.settle(5, &members), 0, "the leader never removes itself");
+    assert_eq!(leader.settle(5, &members), 0, "the leader never removes itself");
 }
 
 #[test]
 fn nodes_unknown_to_gossip_turn_critical_and_then_go_but_not_those_registered_by_hand() {
-    let mut desk = Desk::default();
-    desk.external("printer", Vec::new());
+    let mut leader = TestLeader::default();
+    leader.external("printer", Vec::new());
     let serf = Check { id: CheckId::from("serfHealth"), status: Status::Passing, ..Check::default() };
-    desk.external("lost", vec![serf]);
-    assert_eq!(desk.settle(0, &[]), 0);
-    assert_eq!(desk.reconciler.due(), Some(Instant(0) + Duration::from_secs(60)));
-    assert_eq!(desk.settle(60, &[]), 1);
-    assert_eq!(desk.health("lost"), Some(Status::Critical));
-    assert_eq!(desk.settle(3600, &[]), 0);
-    assert_eq!(desk.reconciler.due(), Some(Instant(0) + REAP));
-    assert_eq!(desk.settle(72 * 3600, &[]), 1);
-    assert!(desk.store.node("lost").is_none() && desk.store.node("printer").is_some());
-    assert_eq!(desk.reconciler.due(), None);
+    leader.external("lost", vec![serf]);
+    assert_eq!(leader.settle(0, &[]), 0);
+    assert_eq!(leader.reconciler.due(), Some(Instant(0) + Duration::from_secs(60)));
+    assert_eq!(leader.settle(60, &[]), 1);
+    assert_eq!(leader.health("lost"), Some(Status::Critical));
+    assert_eq!(leader.settle(3600, &[]), 0);
+    assert_eq!(leader.reconciler.due(), Some(Instant(0) + REAP));
+    assert_eq!(leader.settle(72 * 3600, &[]), 1);
+    assert!(leader.store.node("lost").is_none() && leader.store.node("printer").is_some());
+    assert_eq!(leader.reconciler.due(), None);
 }
 
 #[test]
 fn a_registration_that_is_ahead_in_the_log_keeps_its_metadata() {
-    let mut desk = Desk::default();
+    let mut leader = TestLeader::default();
     for (zone, name, id, host) in
         [("new", "web", 7, 1), ("moved", "web", 7, 2), ("renamed", "api", 7, 2), ("replaced", "api", 8, 2)]
     {
         let members = [Member { address: ([10, 0, 0, host], 8301).into(), ..member(name, id, MemberStatus::Alive) }];
-        let commands = desk.wish(0, &members);
+        let commands = leader.wish(0, &members);
         let node = Node {
             id: Some(members[0].id),
             name: name.into(),
@@ -141,39 +141,39 @@ fn a_registration_that_is_ahead_in_the_log_keeps_its_metadata() {
             meta: [("zone".to_owned(), zone.to_owned())].into(),
             ..Node::default()
         };
-        desk.apply(Command::Register(Box::new(Register { node: node.clone(), ..Register::default() })));
-        commands.into_iter().for_each(|command| desk.apply(command));
-        desk.settle(0, &members);
-        assert_eq!(desk.store.node(name).map(|stored| &stored.meta), Some(&node.meta));
-        assert_eq!(desk.health(name), Some(Status::Passing));
-        desk.settle(0, &members.map(|member| Member { status: MemberStatus::Dead, ..member }));
+        leader.apply(Command::Register(Box::new(Register { node: node.clone(), ..Register::default() })));
+        commands.into_iter().for_each(|command| leader.apply(command));
+        leader.settle(0, &members);
+        assert_eq!(leader.store.node(name).map(|stored| &stored.meta), Some(&node.meta));
+        assert_eq!(leader.health(name), Some(Status::Passing));
+        leader.settle(0, &members.map(|member| Member { status: MemberStatus::Dead, ..member }));
     }
 }
 
 #[test]
 fn a_name_in_another_case_is_the_same_name() {
-    let mut desk = Desk::default();
-    desk.settle(0, &[member("web", 7, MemberStatus::Alive)]);
+    let mut leader = TestLeader::default();
+    leader.settle(0, &[member("web", 7, MemberStatus::Alive)]);
     let members = [member("WEB", 7, MemberStatus::Alive)];
-    assert_eq!(desk.settle(100, &members), 0);
-    assert_eq!(desk.reconciler.due(), None, "it is no stranger");
+    assert_eq!(leader.settle(100, &members), 0);
+    assert_eq!(leader.reconciler.due(), None, "it is no stranger");
 }
 
 #[test]
 fn a_name_passes_to_a_new_owner_only_when_the_old_one_is_gone() {
-    let mut desk = Desk::default();
+    let mut leader = TestLeader::default();
     let old = member("web", 7, MemberStatus::Alive);
-    desk.settle(0, std::slice::from_ref(&old));
+    leader.settle(0, std::slice::from_ref(&old));
     let new = member("web", 8, MemberStatus::Alive);
-    assert_eq!(desk.settle(1, &[old.clone(), new.clone()]), 0, "two living members: the first keeps the name");
+    assert_eq!(leader.settle(1, &[old.clone(), new.clone()]), 0, "two living members: the first keeps the name");
     let dead = Member { status: MemberStatus::Dead, ..old };
     let service = Service { node: "web".into(), id: "old".into(), name: "old".into(), ..Service::default() };
-    desk.apply(on("web", service));
-    desk.settle(2, &[new.clone(), dead.clone()]);
-    assert!(desk.store.service("web", "old").is_none(), "nothing is inherited");
-    assert_eq!(desk.store.node("web").and_then(|node| node.id), Some(new.id));
+    leader.apply(on("web", service));
+    leader.settle(2, &[new.clone(), dead.clone()]);
+    assert!(leader.store.service("web", "old").is_none(), "nothing is inherited");
+    assert_eq!(leader.store.node("web").and_then(|node| node.id), Some(new.id));
     let left = Member { status: MemberStatus::Left, ..dead };
-    assert_eq!(desk.settle(3, &[new, left]), 0, "that the former owner left does not concern the present one");
+    assert_eq!(leader.settle(3, &[new, left]), 0, "that the former owner left does not concern the present one");
 }
 
 fn on(node: &str, service: Service) -> Command {
@@ -187,77 +187,77 @@ fn a_node_with_a_new_name_takes_the_place_of_its_former_self_at_once() {
     let old = [server(1, 11, ALIVE), member("host-one", 7, ALIVE)];
     let named = |status| [server(1, 11, ALIVE), member("host-two", 7, status)];
     let begin = || {
-        let mut desk = Desk::default();
-        desk.settle(0, &old);
+        let mut leader = TestLeader::default();
+        leader.settle(0, &old);
         let api = Service { node: "host-one".into(), id: "api".into(), name: "api".into(), ..Service::default() };
-        desk.apply(on("host-one", api));
-        desk
+        leader.apply(on("host-one", api));
+        leader
     };
-    let mut desk = begin();
-    assert_eq!(desk.settle(1, &named(ALIVE)), 1, "in one step");
-    assert!(desk.store.node("host-one").is_none() && desk.store.services_of("host-one").count() == 0);
-    assert_eq!(desk.store.node("host-two").and_then(|node| node.id), Some(Uuid::from_u128(7)));
-    assert_eq!(desk.health("host-two"), Some(Status::Passing));
+    let mut leader = begin();
+    assert_eq!(leader.settle(1, &named(ALIVE)), 1, "in one step");
+    assert!(leader.store.node("host-one").is_none() && leader.store.services_of("host-one").count() == 0);
+    assert_eq!(leader.store.node("host-two").and_then(|node| node.id), Some(Uuid::from_u128(7)));
+    assert_eq!(leader.health("host-two"), Some(Status::Passing));
 
     // It died, or left, before a leader heard of its new name: that concerns the row with its old name.
-    let mut desk = begin();
-    desk.settle(1, &named(MemberStatus::Dead));
-    assert_eq!(desk.health("host-one"), Some(Status::Critical));
-    desk.settle(2, &named(ALIVE));
-    assert!(desk.store.node("host-one").is_none() && desk.health("host-two") == Some(Status::Passing));
-    let mut desk = begin();
-    desk.settle(1, &named(MemberStatus::Left));
-    assert!(desk.store.node("host-one").is_none() && desk.store.node("host-two").is_none());
+    let mut leader = begin();
+    leader.settle(1, &named(MemberStatus::Dead));
+    assert_eq!(leader.health("host-one"), Some(Status::Critical));
+    leader.settle(2, &named(ALIVE));
+    assert!(leader.store.node("host-one").is_none() && leader.health("host-two") == Some(Status::Passing));
+    let mut leader = begin();
+    leader.settle(1, &named(MemberStatus::Left));
+    assert!(leader.store.node("host-one").is_none() && leader.store.node("host-two").is_none());
 
     // Its new name belongs to another living member: both stay as they are.
-    let mut desk = begin();
+    let mut leader = begin();
     let taken = [server(1, 11, ALIVE), member("host-two", 8, ALIVE)];
-    desk.settle(1, &[taken.as_slice(), &old[1..]].concat());
-    assert_eq!(desk.settle(2, &[taken.as_slice(), &named(ALIVE)[1..]].concat()), 0);
-    assert_eq!(desk.health("host-one"), Some(Status::Passing));
+    leader.settle(1, &[taken.as_slice(), &old[1..]].concat());
+    assert_eq!(leader.settle(2, &[taken.as_slice(), &named(ALIVE)[1..]].concat()), 0);
+    assert_eq!(leader.health("host-one"), Some(Status::Passing));
     // Once that one is dead, the name passes on and the node with the former name is removed.
     let taken = member("host-two", 8, MemberStatus::Dead);
-    desk.settle(3, &[&[taken], named(ALIVE).as_slice()].concat());
-    assert!(desk.store.node("host-one").is_none());
-    assert_eq!(desk.store.node("host-two").and_then(|node| node.id), Some(Uuid::from_u128(7)));
+    leader.settle(3, &[&[taken], named(ALIVE).as_slice()].concat());
+    assert!(leader.store.node("host-one").is_none());
+    assert_eq!(leader.store.node("host-two").and_then(|node| node.id), Some(Uuid::from_u128(7)));
 }
 
 #[test]
 fn a_long_list_is_gone_through_in_slices_and_the_dead_come_first() {
-    let mut desk = Desk::default();
+    let mut leader = TestLeader::default();
     let mut members: Vec<Member> = (0..2000).map(|id| member(&format!("n{id:04}"), id + 10, ALIVE)).collect();
     let mut calls = 0;
     let mut writes = 0;
-    while calls == 0 || !desk.reconciler.is_finished() {
-        let commands = desk.wish(0, &members);
+    while calls == 0 || !leader.reconciler.is_finished() {
+        let commands = leader.wish(0, &members);
         assert!(commands.len() <= 256);
         calls += 1;
         writes += commands.len();
-        commands.into_iter().for_each(|command| desk.apply(command));
+        commands.into_iter().for_each(|command| leader.apply(command));
     }
     assert_eq!((calls, writes), (8, 2000), "each member is looked at once");
-    desk.wish(1, &members);
+    leader.wish(1, &members);
     members[3].status = MemberStatus::Dead;
-    desk.reconciler.look_again();
-    assert_eq!(desk.wish(1, &members).len(), 1, "in the midst of a pass");
+    leader.reconciler.look_again();
+    assert_eq!(leader.wish(1, &members).len(), 1, "in the midst of a pass");
 }
 
 #[test]
 fn an_owner_whose_name_was_taken_over_and_given_up_again_turns_critical() {
-    let mut desk = Desk::default();
-    desk.settle(0, &[member("web", 7, MemberStatus::Alive)]);
+    let mut leader = TestLeader::default();
+    leader.settle(0, &[member("web", 7, MemberStatus::Alive)]);
     // Its emptied successor came and left while there was no leader.
     let successor = [member("web", 8, MemberStatus::Left)];
-    assert_eq!(desk.settle(1, &successor), 0);
-    assert_eq!(desk.settle(61, &successor), 1);
-    assert_eq!(desk.health("web"), Some(Status::Critical));
+    assert_eq!(leader.settle(1, &successor), 0);
+    assert_eq!(leader.settle(61, &successor), 1);
+    assert_eq!(leader.health("web"), Some(Status::Critical));
 }
 
 #[test]
 fn without_tags_nothing_is_known() {
-    let mut desk = Desk::default();
+    let mut leader = TestLeader::default();
     let bare = Member { tags: Arc::default(), ..member("web", 7, MemberStatus::Alive) };
-    assert_eq!(desk.settle(0, &[bare]), 0);
+    assert_eq!(leader.settle(0, &[bare]), 0);
 }
 
 /// `(node, engine)` pairs.
@@ -515,28 +515,33 @@ fn elsewhere(member: Member) -> Member {
 
 #[test]
 fn untrusted_gossip_does_not_recreate_a_removed_node_elsewhere() {
-    let mut desk = Desk::default();
-    desk.reconciler.trust = GossipTrust::NewNodes;
-    assert_eq!(desk.settle(0, &[member("web", 2, MemberStatus::Alive)]), 1);
-    assert_eq!(desk.settle(1, &[member("web", 2, MemberStatus::Left)]), 1);
-    assert_eq!(desk.settle(2, &[elsewhere(member("WEB", 2, MemberStatus::Alive))]), 0);
-    assert_eq!(desk.settle(3, &[member("web", 2, MemberStatus::Alive)]), 1);
+    let mut leader = TestLeader::default();
+    leader.reconciler.trust = GossipTrust::NewNodes;
+    assert_eq!(leader.settle(0, &[member("web", 2, MemberStatus::Alive)]), 1);
+    assert_eq!(leader.settle(1, &[member("web", 2, MemberStatus::Left)]), 1);
+    assert_eq!(leader.settle(2, &[elsewhere(member("WEB", 2, MemberStatus::Alive))]), 0);
+    assert_eq!(leader.settle(3, &[member("web", 2, MemberStatus::Alive)]), 1);
 
     // Nor does a copy of its ID keep it passing.
     let copy = [elsewhere(member("web", 2, MemberStatus::Alive))];
-    assert_eq!((desk.settle(4, &copy), desk.settle(64, &copy)), (0, 1));
-    assert_eq!(desk.health("web"), Some(Status::Critical));
+    assert_eq!((leader.settle(4, &copy), leader.settle(64, &copy)), (0, 1));
+    assert_eq!(leader.health("web"), Some(Status::Critical));
 }
 
 #[test]
 fn untrusted_gossip_ignores_an_exact_copy_of_an_external_node() {
-    let mut desk = Desk::default();
-    desk.reconciler.trust = GossipTrust::NewNodes;
+    let mut leader = TestLeader::default();
+    leader.reconciler.trust = GossipTrust::NewNodes;
     let node = Node { id: Some(Uuid::from_u128(2)), name: "db".into(), address: "10.0.0.1".into(), ..Node::default() };
-    desk.apply(Command::Register(Box::new(Register { node, skip_node_update: false, service: None, checks: vec![] })));
+    leader.apply(Command::Register(Box::new(Register {
+        node,
+        skip_node_update: false,
+        service: None,
+        checks: vec![],
+    })));
     for status in [MemberStatus::Alive, MemberStatus::Dead, MemberStatus::Left] {
-        assert_eq!(desk.wish(0, &[member("db", 2, status)]), []);
-        assert_eq!(desk.wish(0, &[member("other", 2, status)]), []);
+        assert_eq!(leader.wish(0, &[member("db", 2, status)]), []);
+        assert_eq!(leader.wish(0, &[member("other", 2, status)]), []);
     }
 }
 

@@ -80,7 +80,7 @@ pub enum UnknownFieldError {
 /// Refuses a body with fields that `T` does not have. In a list, every item is checked.
 ///
 /// # Errors
-/// [`SelectorError`], with the field as it was written.
+/// [`UnknownFieldError`], with the field as it was written.
 pub fn check<T: JsonSchema>(body: &Value) -> Result<(), UnknownFieldError> {
     let known = BodySchema::of::<T>();
     match body {

@@ -9,7 +9,7 @@ use lictor_gossip::{Member, MemberStatus};
 pub enum History {
     #[default]
     None,
-    /// Its first attempt to join may find one. [`AgentAction::EndSearch`](crate::act::Act::EndSearch) follows that.
+    /// Its first attempt to join may find one. [`AgentAction::EndSearch`](crate::act::AgentAction::EndSearch) follows that.
     Unknown,
     /// It remembers other members.
     Peers,
