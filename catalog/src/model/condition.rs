@@ -171,6 +171,12 @@ kinds! {
         "The instances of this node are no longer updated. Start `lictor sync kubernetes`, or read its log. If it is no longer wanted, deregister the node and run `lictor kv delete lictor-sync/NODE`.";
     SyncIncomplete "sync-incomplete" Warning "Catalog sync incomplete"
         "Correct the Service's annotations, or give the sync the missing permission. Its log lists all problems, and it retries every minute.";
+    Overloaded "overloaded" Warning "Server overloaded"
+        "Slow down the named callers, let them read with `?cached` or `?stale`, or give the servers more CPU and faster disks. Changes of health and sessions are served first.";
+    CpuStarved "cpu-starved" Warning "Server lacks CPU time"
+        "Stop other work on this machine, raise the agent's CPU quota, or move the server. Check also for swapping and for pauses of the virtual machine.";
+    MassFailure "mass-failure" Warning "Many agents fail in gossip"
+        "Check that the gossip port is open between all agents for TCP and UDP. Agents that still reach a server keep their services and sessions, and the others are marked as failed.";
 }
 
 #[cfg(test)]
