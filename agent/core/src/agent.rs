@@ -57,6 +57,8 @@ pub struct Agent {
     members: Arc<[Member]>,
     /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
+    /// Replaces the members that gossip knows.
+    assumed_members: Option<Arc<[Member]>>,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
@@ -116,6 +118,7 @@ impl Agent {
             registry: owned,
             listed_members: Arc::clone(&members),
             members,
+            assumed_members: None,
             joins: BTreeSet::new(),
             leaving: None,
             servers: BTreeSet::new(),
@@ -137,6 +140,13 @@ impl Agent {
     pub fn set_wan(&mut self, wan: WanPool, now: Instant) {
         self.wan = Some(wan);
         self.update_tags(now);
+    }
+
+    /// Sets the members, for a simulation of more agents than can gossip in one process.
+    #[doc(hidden)]
+    pub fn assume_members(&mut self, now: Instant, members: Arc<[Member]>) {
+        self.assumed_members = Some(members);
+        self.update_members(now);
     }
 
     /// When [`Agent::finish`] has to be called even if nothing happens.
@@ -457,7 +467,7 @@ impl Agent {
     }
 
     fn update_members(&mut self, now: Instant) {
-        self.members = self.gossip.members().into();
+        self.members = self.assumed_members.clone().unwrap_or_else(|| self.gossip.members().into());
         let foreign = self.gossip.foreign_members();
         self.listed_members =
             if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };

@@ -131,7 +131,7 @@ impl World {
         let Some(bytes) = bug::packet(self.setup.bug, bytes) else { return };
         self.trace.mix(&[u64::from(crc32c::crc32c(&bytes))]);
         let from = SocketAddr::new(self.nodes[node].ip, to.port());
-        let Some(target) = self.node_at(to.ip()).filter(|target| !self.firewalled.contains(target)) else { return };
+        let Some(target) = self.node_at(to.ip()).filter(|target| self.gossip_reaches(node, *target)) else { return };
         let copies = 1 + u64::from(self.net.doubled(&mut self.rng));
         for _ in 0..copies {
             let lost = self.net.lost(&mut self.rng) || !self.net.reaches(node, target);
@@ -152,7 +152,7 @@ impl World {
         let open =
             self.node_at(to.ip()).filter(|target| self.net.reaches(node, *target) && self.net.reaches(*target, node));
         let latency = self.net.way(&mut self.rng);
-        match open.filter(|target| !self.firewalled.contains(target)) {
+        match open.filter(|target| self.gossip_reaches(node, *target)) {
             Some(target) => {
                 self.schedule_for_node(
                     self.now + latency,

@@ -3,6 +3,7 @@
 //! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), stores the
 //! responses here, and polls the task again.
 
+use super::connection::{Class, Pool};
 use super::node::Process;
 use super::rpc::Request;
 use super::stream::Outbox;
@@ -32,7 +33,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
@@ -71,6 +72,10 @@ pub(super) struct SimHost {
     pub(super) dependencies: Dependencies,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
+    /// Set in worlds that charge time.
+    pub(super) pool: OnceLock<Pool>,
+    /// Each subscription that this server serves holds a reference.
+    pub(super) subscriptions: Arc<()>,
     poll_state: Mutex<PollState>,
 }
 
@@ -120,6 +125,8 @@ impl SimHost {
             dependencies: Dependencies::default(),
             tls: Mutex::default(),
             outbox: Outbox::default(),
+            pool: OnceLock::new(),
+            subscriptions: Arc::default(),
             poll_state: Mutex::new(poll_state),
         }
     }
@@ -195,10 +202,28 @@ impl SimHost {
         }
     }
 
-    pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        let response = match self.submit(TaskRequest::Remote { to, request, timeout }).await {
+    /// Sends a request on an open connection.
+    pub(super) async fn exchange(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
+        match self.submit(TaskRequest::Remote { to, request, timeout }).await {
             TaskResponse::Remote(answer) => answer,
             _ => Err(Failed::Lost),
+        }
+    }
+
+    pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
+        self.remote_on(Class::Short, to, request, timeout).await
+    }
+
+    pub(super) async fn remote_on(
+        &self,
+        class: Class,
+        to: SocketAddr,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Bytes, Failed> {
+        let response = match self.connect(to, class).await {
+            Ok(()) => self.exchange(to, request, timeout).await,
+            Err(failed) => Err(failed),
         };
         if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
             self.state.servers().failed(to, self.now());
@@ -332,9 +357,11 @@ impl Host for SimHost {
         Some(&self.state)
     }
 
-    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, _: bool) -> Result<Answered, Failed> {
+    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
         let timeout = Duration::from_millis(forwarded.budget_ms);
-        let response = self.remote(to, Request::Unary { path: "/call", body: rpc::encode(forwarded) }, timeout).await?;
+        let class = if waiting { Class::Waiting } else { Class::Short };
+        let request = Request::Unary { path: "/call", body: rpc::encode(forwarded) };
+        let response = self.remote_on(class, to, request, timeout).await?;
         rpc::decode_answered(&response).or(Err(Failed::Lost))
     }
 

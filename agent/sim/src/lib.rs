@@ -10,7 +10,7 @@
 //!
 //! A [`World`] is the cluster, which a test can drive by hand. A [`Simulation`] is a simulation run that injects the faults
 //! of a seed, and [`violated_invariants`] then lists the invariants that it violated. [`large`] measures the servers' work in
-//! clusters of many agents.
+//! clusters of many agents, and whether loaded servers recover. Only there does work take time (`cpu`).
 
 #[cfg(test)]
 mod ageing_tests;
@@ -20,6 +20,8 @@ mod bridge_tests;
 mod bug;
 mod client;
 mod clock;
+mod connection;
+mod cpu;
 mod discovery;
 mod disk;
 mod dns;
@@ -43,6 +45,7 @@ mod node;
 mod production;
 #[cfg(test)]
 mod read_tests;
+mod roster;
 mod rpc;
 mod simulation;
 mod stream;

@@ -2,6 +2,7 @@
 
 use super::bug::{self, Bug};
 use super::clock::Clock;
+use super::cpu::Cpu;
 use super::disk::ByteDisk;
 use super::host::SimHost;
 use super::logs::Logs;
@@ -131,6 +132,7 @@ pub struct Process {
     pub(super) hub_timer: Option<u64>,
     pub(super) files_free_at: u64,
     pub(super) unreachable: BTreeSet<EngineId>,
+    pub(super) cpu: Cpu,
 }
 
 impl Process {
@@ -264,6 +266,7 @@ impl Node {
             hub_timer: None,
             files_free_at: 0,
             unreachable: BTreeSet::new(),
+            cpu: Cpu::default(),
         };
         process.hub.told(Arc::clone(&process.local), &mut Vec::new());
         self.life += 1;

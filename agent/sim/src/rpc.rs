@@ -1,5 +1,6 @@
 //! Calls between agents (`runtime/rpc`): encoded, delayed, refused, or lost in either direction.
 
+use super::cpu::MESSAGE;
 use super::host::TaskResponse;
 use super::node::Process;
 use super::stream::Pipes;
@@ -9,9 +10,10 @@ use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::cache::views;
 use lictor_api::port::{self, Endpoint};
-use lictor_api::rpc::{AskedCertificate, Failed, wan};
+use lictor_api::rpc::{self, Answered, AskedCertificate, Failed, Submitted, wan};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// As `runtime/src/rpc/client.rs`.
 pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
@@ -22,9 +24,18 @@ pub(super) const RESEND: u64 = 400 * MS;
 
 /// A request, encoded as on the network, or as a value.
 pub(super) enum Request {
-    Unary { path: &'static str, body: Bytes },
-    Subscribe { token: String, pipes: Pipes },
+    Unary {
+        path: &'static str,
+        body: Bytes,
+    },
+    Subscribe {
+        token: String,
+        pipes: Pipes,
+    },
     Certificate(AskedCertificate),
+    /// The first of two steps that open a connection.
+    Handshake,
+    Hello,
 }
 
 /// The sender of a request: its node, its process, and the request's ID.
@@ -39,6 +50,15 @@ fn response(result: Result<Bytes, impl Display>) -> TaskOutput {
     result.map_or_else(|error| TaskOutput::Refusal(error.to_string()), TaskOutput::Response)
 }
 
+/// Whether a response says that the request was not served.
+fn is_unserved(path: &str, response: &Bytes) -> bool {
+    match path {
+        "/call" => matches!(rpc::decode_answered(response), Ok(Answered::Unserved(_))),
+        "/submit/2" => matches!(rpc::decode(response), Ok(Submitted::Unserved(_))),
+        _ => false,
+    }
+}
+
 impl World {
     /// The process that a request to this address reaches.
     pub(super) fn awaited_peer(&self, ip: IpAddr) -> Awaited {
@@ -50,6 +70,7 @@ impl World {
 
     /// Sends a request. Its response or an error arrives within `timeout` ns.
     pub(super) fn send_request(&mut self, node: usize, id: u64, to: SocketAddr, request: Request, timeout: u64) {
+        self.charge(node, MESSAGE);
         let target = self.node_at(to.ip());
         let latency = self.latency(node, target) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
         let size = if let Request::Unary { body, .. } = &request { body.len() } else { 0 };
@@ -82,7 +103,24 @@ impl World {
     pub(super) fn time_out(&mut self, node: usize, id: u64) {
         if !self.process(node).and_then(|process| process.requests.get(&id)).is_some_and(|pending| pending.is_arriving)
         {
-            self.handle_response(node, id, Err(Failed::Lost));
+            self.cancel(node, id);
+        }
+    }
+
+    /// Gives up on a request. Where time is charged, the server also stops working on it, as after a reset stream.
+    fn cancel(&mut self, node: usize, id: u64) {
+        if let Some((to, life)) = self.peer(node, id).filter(|_| self.costs.is_some()) {
+            self.send_abandoned(node, id, to, life);
+        }
+        self.handle_response(node, id, Err(Failed::Lost));
+    }
+
+    /// Tells the process `life` on the node `to` that nobody waits for a response.
+    pub(super) fn send_abandoned(&mut self, node: usize, id: u64, to: usize, life: u64) {
+        if to < self.nodes.len() {
+            let latency = self.net.way(&mut self.rng);
+            let requester = Requester { node, life: self.nodes[node].life, id };
+            self.schedule_for_process(self.now + latency, to, life, SimEvent::Abandoned(requester));
         }
     }
 
@@ -113,9 +151,12 @@ impl World {
 
     /// Refuses a request, because nothing listens there.
     pub(super) fn refuse_connection(&mut self, node: usize, requester: Requester) {
+        self.respond_to_connection(node, requester, Err(Failed::NotSent));
+    }
+
+    fn respond_to_connection(&mut self, node: usize, requester: Requester, answer: Result<Bytes, Failed>) {
         if self.net.reaches(node, requester.node) {
             let latency = self.net.way(&mut self.rng);
-            let answer = Err(Failed::NotSent);
             self.schedule_for_process(
                 self.now + latency,
                 requester.node,
@@ -133,6 +174,14 @@ impl World {
         let origin = Origin::Remote(requester);
         let caller = self.caller(requester.node, node);
         match request {
+            Request::Handshake => {
+                self.charge_handshake(node);
+                self.respond_to_connection(node, requester, Ok(Bytes::new()));
+            }
+            Request::Hello => {
+                self.charge(node, MESSAGE);
+                self.respond_to_connection(node, requester, Ok(Bytes::new()));
+            }
             Request::Certificate(request) => {
                 self.spawn(node, origin, async move |host| response(tls::sign(&host, &request)))
             }
@@ -141,7 +190,10 @@ impl World {
                 self.spawn(node, origin, async move |host| match port::admit(&*host, &caller, path) {
                     Ok(Endpoint::Unary(request)) => {
                         let message = port::serve(&*host, &caller, request, body).await;
-                        response(message.map(|message| message.0.concat().into()))
+                        match response(message.map(|message| message.0.concat().into())) {
+                            TaskOutput::Response(body) if is_unserved(path, &body) => TaskOutput::Unserved(body),
+                            output => output,
+                        }
                     }
                     Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
                     Err(error) => response(Err(error)),
@@ -153,6 +205,7 @@ impl World {
                     return self.respond(node, requester, Err(Failed::Refused(error.to_string())));
                 }
                 self.spawn(node, Origin::Own, async move |host| {
+                    let _counted = Arc::clone(&host.subscriptions);
                     views::subscription(
                         &*host,
                         &token,
@@ -208,10 +261,12 @@ impl World {
         let reachable = self.net.reaches(node, to) && self.net.reaches(to, node);
         // A ping is reset at once by a machine whose process is gone, and times out in a partition.
         let alive = if reachable { is_same_process } else { !unanswered };
-        if alive {
+        // A ping also times out in the server's queue.
+        if alive && self.queue_delay(to) < KEEP_ALIVE {
             self.schedule(self.now + KEEP_ALIVE, node, SimEvent::KeepAlive { id, unanswered: !reachable });
         } else {
-            self.handle_response(node, id, Err(Failed::Lost));
+            self.close_connections(node, to);
+            self.cancel(node, id);
         }
     }
 
@@ -233,6 +288,7 @@ impl World {
             if other == node || !self.net.reaches(node, other) {
                 continue;
             }
+            self.close_connections(other, node);
             for id in lost {
                 let latency = self.net.way(&mut self.rng);
                 self.schedule(self.now + latency, other, SimEvent::Response { id, answer: Err(Failed::Lost) });

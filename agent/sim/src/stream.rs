@@ -1,6 +1,8 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP
 //! is.
 
+use super::connection::Class;
+use super::cpu::MESSAGE;
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
 use super::world::{SimEvent, World};
@@ -115,7 +117,7 @@ impl Subscriber for SimHost {
         let request = Request::Subscribe { token: token.to_owned(), pipes: pipes.clone() };
         let outbox = Arc::clone(&self.outbox);
         let stream = StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses };
-        self.remote(server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        self.remote_on(Class::Subscription, server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
         Ok(Some(stream))
     }
 }
@@ -124,6 +126,7 @@ impl World {
     pub(super) fn send_frames(&mut self, from: usize, outbox: &Outbox) {
         for (peer, pipe) in std::mem::take(&mut *lock(outbox)) {
             if let Some(to) = self.node_at(peer) {
+                self.charge(from, MESSAGE);
                 let delay = self.net.way(&mut self.rng);
                 self.schedule(self.now + delay, to, SimEvent::Frame { from, pipe });
             }

@@ -1,6 +1,7 @@
 //! A minimal executor: it polls the futures of handlers and background tasks, and carries out their requests.
 
 use super::bug;
+use super::cpu::MESSAGE;
 use super::discovery::ProbeResult;
 use super::host::{SimHost, TaskRequest, TaskResponse};
 use super::hub::Message;
@@ -41,6 +42,8 @@ pub(super) enum Origin {
 pub(super) enum TaskOutput {
     Reply(Reply),
     Response(Bytes),
+    /// A response that took no work.
+    Unserved(Bytes),
     Refusal(String),
     Event(Box<Event>),
     /// The result of the probe with this number.
@@ -53,6 +56,8 @@ pub(super) struct Task {
     pub(super) origin: Origin,
     future: Pin<Box<dyn Future<Output = TaskOutput> + Send>>,
     waker: Waker,
+    /// Whether it waits in the queue of its server's core.
+    is_queued: bool,
 }
 
 /// The tasks of a process that are to be polled.
@@ -107,15 +112,32 @@ impl World {
         let number = process.host.next_id();
         let waker = Waker::from(Arc::new(TaskWaker { woken: Arc::clone(&process.woken), task: number }));
         waker.wake_by_ref();
-        process.tasks.insert(number, Task { origin, future, waker });
+        process.tasks.insert(number, Task { origin, future, waker, is_queued: false });
         self.poll_woken(node);
     }
 
     /// Polls tasks until none is woken.
     pub(super) fn poll_woken(&mut self, node: usize) {
         while let Some(task) = self.process(node).and_then(|process| lock(&process.woken).pop_first()) {
-            self.poll(node, task);
+            if self.is_charged(node) {
+                self.queue_task(node, task);
+            } else {
+                self.poll(node, task);
+            }
         }
+    }
+
+    fn queue_task(&mut self, node: usize, number: u64) {
+        let task = self.process_mut(node).and_then(|process| process.tasks.get_mut(&number));
+        if task.is_some_and(|task| !std::mem::replace(&mut task.is_queued, true)) {
+            self.enqueue(node, SimEvent::Poll(number));
+        }
+    }
+
+    /// Polls a task that has reached the front of the queue.
+    pub(super) fn poll_queued(&mut self, node: usize, number: u64) {
+        self.poll(node, number);
+        self.poll_woken(node);
     }
 
     /// Answers a client.
@@ -131,6 +153,7 @@ impl World {
         let unix_ms = self.nodes[node].unix_ms(self.now);
         let Some(process) = self.process_mut(node) else { return };
         let Some(mut task) = process.tasks.remove(&number) else { return };
+        task.is_queued = false;
         process.host.refresh(now, unix_ms, process);
         let polled = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
         let requests = process.host.take_requests();
@@ -155,7 +178,11 @@ impl World {
     fn finish_task(&mut self, node: usize, origin: Origin, output: TaskOutput) {
         match (origin, output) {
             (Origin::Client(op), TaskOutput::Reply(reply)) => self.record_response(op, reply),
-            (Origin::Remote(requester), TaskOutput::Response(response)) => self.respond(node, requester, Ok(response)),
+            (Origin::Remote(requester), TaskOutput::Response(response)) => {
+                self.charge(node, MESSAGE);
+                self.respond(node, requester, Ok(response));
+            }
+            (Origin::Remote(requester), TaskOutput::Unserved(response)) => self.respond(node, requester, Ok(response)),
             (Origin::Remote(requester), TaskOutput::Refusal(why)) => {
                 self.respond(node, requester, Err(Failed::Refused(why)))
             }
@@ -190,6 +217,14 @@ impl World {
                 self.send_to_agent(node, id, deadline, Event::Write { ticket: id, command })
             }
             TaskRequest::ReadIndex(deadline) => self.send_to_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
+            TaskRequest::Act(AgentAction::Join(names) | AgentAction::JoinConfigured(names), _)
+                if self.roster.is_some() =>
+            {
+                self.join_roster(node, id, &self.resolve_hosts(&names));
+            }
+            TaskRequest::Act(AgentAction::Rejoin(addresses), _) if self.roster.is_some() => {
+                self.join_roster(node, id, &addresses)
+            }
             TaskRequest::Act(AgentAction::Join(names), deadline) => {
                 self.send_to_agent(
                     node,
@@ -294,7 +329,6 @@ impl World {
 
     /// Drops the task of a client or an agent that went away, and its pending requests.
     pub(super) fn abandon(&mut self, node: usize, origin: Origin) {
-        let life = self.nodes[node].life;
         let Some(process) = self.process_mut(node) else { return };
         let Some((&number, _)) = process.tasks.iter().find(|(_, task)| task.origin == origin) else { return };
         process.tasks.remove(&number);
@@ -303,15 +337,7 @@ impl World {
         for (id, PendingRequest { awaited, .. }) in requests {
             match awaited {
                 Awaited::Hub => self.send_to_hub(node, Message::Cancel(id)),
-                Awaited::Remote { to, life: theirs } if to < self.nodes.len() => {
-                    let latency = self.net.way(&mut self.rng);
-                    self.schedule_for_process(
-                        self.now + latency,
-                        to,
-                        theirs,
-                        SimEvent::Abandoned(Requester { node, life, id }),
-                    );
-                }
+                Awaited::Remote { to, life } => self.send_abandoned(node, id, to, life),
                 _ => {}
             }
         }

@@ -2,6 +2,7 @@
 
 use super::bug::{self, Bug};
 use super::clock::Clock;
+use super::cpu::Costs;
 use super::discovery::Discovery;
 use super::disk::ByteDisk;
 use super::history::{Observation, Op, Seen};
@@ -9,6 +10,7 @@ use super::hub::Message;
 use super::logs::Logs;
 use super::net::Net;
 use super::node::{Node, Process};
+use super::roster::Roster;
 use super::rpc::{Request, Requester};
 use super::stream::Pipe;
 use super::task::Origin;
@@ -23,6 +25,7 @@ use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::agent::TURN_INTERVAL_MAX;
 use lictor_core::effect::Effect;
 use lictor_core::event::{Event, Lane};
+use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -130,6 +133,16 @@ pub(super) enum SimEvent {
     BackoffEnded(consensus::EngineId),
     /// Starts a process if none is running then.
     Start,
+    /// A server's core may be free for the next job.
+    Cpu,
+    /// The task with this number is polled.
+    Poll(u64),
+    /// A server is charged for its connections.
+    Upkeep,
+    /// The roster is updated.
+    Roster,
+    /// An agent receives the roster's list.
+    Members(Arc<[Member]>),
 }
 
 /// A whole simulated cluster.
@@ -158,6 +171,12 @@ pub struct World {
     pub(super) links: super::federation::Links,
     /// Nodes behind a firewall that admits only the answers to their own TCP requests.
     pub(super) firewalled: BTreeSet<usize>,
+    /// Nodes that cannot gossip with the others, but reach the server port.
+    pub(super) gossip_minority: BTreeSet<usize>,
+    /// Replaces gossip, if it is set.
+    pub(super) roster: Option<Roster>,
+    /// `None`: work takes no time.
+    pub(super) costs: Option<Costs>,
     /// The records of the simulated name server.
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
     /// Breaks ties between events of the same time, so that they run in the order in which they were scheduled.
@@ -196,6 +215,9 @@ impl World {
             traffic: Traffic::default(),
             links: super::federation::Links::default(),
             firewalled: BTreeSet::new(),
+            gossip_minority: BTreeSet::new(),
+            roster: None,
+            costs: None,
             setup,
             hosts: BTreeMap::new(),
             sequence: 0,
@@ -243,6 +265,11 @@ impl World {
         unmoved.or_else(|| self.nodes.iter().position(|node| node.ip == ip))
     }
 
+    pub(super) fn gossip_reaches(&self, from: usize, to: usize) -> bool {
+        let is_same_side = self.gossip_minority.contains(&from) == self.gossip_minority.contains(&to);
+        is_same_side && !self.firewalled.contains(&to)
+    }
+
     pub(super) fn process_mut(&mut self, node: usize) -> Option<&mut Process> {
         self.nodes[node].process.as_mut()
     }
@@ -266,7 +293,7 @@ impl World {
                 self.schedule_for_process(resume, node, life, event);
                 continue;
             }
-            self.handle_event(node, event);
+            self.enqueue(node, event);
             self.tick_discovery();
         }
         self.now = self.now.max(until);
@@ -288,7 +315,7 @@ impl World {
         true
     }
 
-    fn handle_event(&mut self, node: usize, event: SimEvent) {
+    pub(super) fn handle_event(&mut self, node: usize, event: SimEvent) {
         self.trace.mix(&[self.now, node as u64, event.number()]);
         self.count_arrival(node, &event);
         match event {
@@ -297,6 +324,7 @@ impl World {
                     self.start(node);
                 }
             }
+            SimEvent::Roster => self.update_roster(),
             event if self.nodes[node].process.is_none() => self.handle_without_process(node, event),
             SimEvent::Deliver(lane, event) => self.deliver(node, lane, *event),
             SimEvent::Turn => self.run_turn(node),
@@ -315,15 +343,24 @@ impl World {
             SimEvent::GossipRequest { from, life, dial, body } => self.handle_dial(node, from, life, dial, body),
             SimEvent::Frame { from, pipe } => self.deliver_frame(node, from, pipe),
             SimEvent::BackoffEnded(peer) => self.allow_retry(node, peer),
+            SimEvent::Cpu => self.run_job(node),
+            SimEvent::Poll(task) => self.poll_queued(node, task),
+            SimEvent::Upkeep => self.charge_upkeep(node),
+            SimEvent::Members(members) => self.set_members(node, members),
         }
     }
 
     /// Passes an event to the agent, whose turn follows shortly.
     pub(super) fn deliver(&mut self, node: usize, lane: Lane, event: Event) {
         let wait = self.rng.below(MS / 10);
-        let when = self.now + wait;
         let Some(process) = self.process_mut(node) else { return };
         process.push(lane, event);
+        self.request_turn(node, self.now + wait);
+    }
+
+    /// Schedules a turn, unless an earlier one is due.
+    pub(super) fn request_turn(&mut self, node: usize, when: u64) {
+        let Some(process) = self.process_mut(node) else { return };
         if process.turn_at.is_none_or(|turn| turn > when) {
             process.turn_at = Some(when);
             self.schedule(when, node, SimEvent::Turn);
@@ -353,6 +390,7 @@ impl World {
                 return;
             }
             self.count_effect(node, &effect);
+            self.charge_effect(node, &effect);
             self.apply_effect(node, effect);
         }
         self.record_election(node);
@@ -365,11 +403,7 @@ impl World {
         let earliest = self.now + 1;
         let Some(process) = self.process_mut(node) else { return };
         let deadline = process.agent.deadline().unwrap_or(now + TURN_INTERVAL_MAX).min(now + TURN_INTERVAL_MAX);
-        let when = clock.when(deadline).max(earliest);
-        if process.turn_at.is_none_or(|turn| turn > when) {
-            process.turn_at = Some(when);
-            self.schedule(when, node, SimEvent::Turn);
-        }
+        self.request_turn(node, clock.when(deadline).max(earliest));
     }
 
     /// Starts a machine.
@@ -393,6 +427,10 @@ impl World {
         }
         if let Some(cluster) = self.nodes[node].process.as_ref().and_then(|process| process.hello.cluster) {
             self.observe(node, Observation::Cluster(cluster));
+        }
+        if let Some(process) = self.process(node).filter(|_| self.costs.is_some()) {
+            process.host.pool.get_or_init(Default::default);
+            self.charge_upkeep(node);
         }
         self.schedule_turn(node);
         self.start_wan_tasks(node);
@@ -604,6 +642,11 @@ impl SimEvent {
             Self::ResendResponse { .. } => 18,
             Self::Frame { .. } => 19,
             Self::ResendRequest { .. } => 20,
+            Self::Cpu => 21,
+            Self::Poll(_) => 22,
+            Self::Upkeep => 23,
+            Self::Roster => 24,
+            Self::Members(_) => 25,
         }
     }
 }

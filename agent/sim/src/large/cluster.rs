@@ -24,8 +24,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Servers that have a leader; the client agents are still off.
-    pub(super) fn new(algorithm: Algorithm, seed: u64, clients: usize) -> Result<Self, String> {
+    /// The machines, which are all off.
+    pub(super) fn world(algorithm: Algorithm, seed: u64, clients: usize) -> World {
         let setup = Setup::new(algorithm, seed, SERVERS, clients);
         // The limits of the product, and no hashes of the whole catalog.
         let mut world = World::new(Setup { consensus: consensus::Config::default(), hash_every: u64::MAX, ..setup });
@@ -34,6 +34,11 @@ impl Cluster {
             node.wanted = node.server;
             node.varies_dns = false;
         }
+        world
+    }
+
+    /// Servers that have a leader; the client agents are still off.
+    pub(super) fn start(mut world: World) -> Result<Self, String> {
         for server in 0..SERVERS {
             world.start(server);
         }

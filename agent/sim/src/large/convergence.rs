@@ -1,4 +1,4 @@
-//! What must hold after a scenario. Each function names the first thing that does not.
+//! What must hold after a scenario. Each check names the first thing that does not.
 
 use super::cluster::Cluster;
 use crate::{Node, Process, dns};
@@ -47,6 +47,14 @@ pub(super) fn catalogs(cluster: &Cluster) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The number of running client agents that the leader's catalog does not show as passing.
+pub(super) fn failed_clients(cluster: &Cluster) -> usize {
+    let Ok(store) = leader_store(cluster) else { return 0 };
+    let has_failed =
+        |node: &Node| store.check(&node.name, SERF_HEALTH).is_none_or(|check| check.status != Status::Passing);
+    running(cluster).filter(|(_, node, _)| !node.server && has_failed(node)).count()
 }
 
 /// The catalogs are right, and every client agent is subscribed to its upstream, which a leader confirmed after

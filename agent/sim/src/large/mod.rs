@@ -4,8 +4,10 @@
 //! application that looks up another service in DNS, so the agent subscribes to that one. [`run`] takes one cluster
 //! through every [`Scenario`], checks each, and reports its [`Measurement`].
 
+mod application;
 mod cluster;
 mod convergence;
+pub mod recovery;
 
 pub use crate::traffic::Load;
 
@@ -109,7 +111,7 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, mut report: impl FnMu
     if agents < SERVERS + SHARE {
         return Err(format!("a large cluster has at least {} agents", SERVERS + SHARE));
     }
-    let mut cluster = Cluster::new(algorithm, seed, agents - SERVERS)?;
+    let mut cluster = Cluster::start(Cluster::world(algorithm, seed, agents - SERVERS))?;
     for scenario in Scenario::ALL {
         let context = |problem| format!("{}, {agents} agents, seed {seed}: {problem}", scenario.name());
         report(measure(&mut cluster, scenario).map_err(context)?);

@@ -17,6 +17,7 @@ mod one_server;
 mod partial;
 mod plain;
 mod provoke;
+mod recovery;
 mod rename;
 mod replay;
 mod snapshot;
