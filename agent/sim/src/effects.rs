@@ -432,7 +432,9 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        let peers = join::peers(&local.members, self.nodes[node].id);
+        // With a roster, client agents do not restart, and choosing their peers would take much of a run's time.
+        let remembers = self.roster.is_none() || self.nodes[node].server;
+        let peers = if remembers { join::peers(&local.members, self.nodes[node].id) } else { Vec::new() };
         if !peers.is_empty() {
             self.nodes[node].peers = peers;
         }

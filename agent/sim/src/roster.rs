@@ -32,6 +32,8 @@ struct Side {
     /// By node: the member, and when it was last heard.
     known: BTreeMap<usize, (Member, u64)>,
     members: Arc<[Member]>,
+    /// The list for client agents, with the tags of servers only. Searching the others would take most of a run's time.
+    brief: Arc<[Member]>,
 }
 
 impl Side {
@@ -58,7 +60,12 @@ impl Side {
         if has_changed {
             let mut members = Vec::from_iter(self.known.values().map(|(member, _)| member.clone()));
             members.sort_by(|a, b| a.name.cmp(&b.name));
-            self.members = members.into();
+            self.members = members.clone().into();
+            let no_tags = Arc::default();
+            for client in members.iter_mut().filter(|member| !member.is_server()) {
+                client.tags = Arc::clone(&no_tags);
+            }
+            self.brief = members.into();
         }
     }
 }
@@ -86,9 +93,16 @@ impl World {
         let apart = &self.gossip_minority;
         majority.update(&self.nodes, self.now, |node| !apart.contains(&node));
         minority.update(&self.nodes, self.now, |node| apart.is_empty() || apart.contains(&node));
-        let lists = [majority, minority].map(|side| Arc::clone(&side.members));
+        let [of_servers, of_majority, of_minority] =
+            [&majority.members, &majority.brief, &minority.brief].map(Arc::clone);
         for node in 0..self.nodes.len() {
-            let members = &lists[usize::from(self.gossip_minority.contains(&node))];
+            let members = if self.nodes[node].server {
+                &of_servers
+            } else if self.gossip_minority.contains(&node) {
+                &of_minority
+            } else {
+                &of_majority
+            };
             if self.process(node).is_some_and(|process| !Arc::ptr_eq(&process.local.members, members)) {
                 let delay = self.rng.below(INTERVAL - MS);
                 self.schedule(self.now + delay, node, SimEvent::Members(Arc::clone(members)));

@@ -6,8 +6,8 @@
 use super::application::Application;
 use super::cluster::{Cluster, SERVERS};
 use super::convergence;
+use crate::SECOND;
 use crate::cpu::Costs;
-use crate::{MS, SECOND};
 use lictor_base::sync::lock;
 use lictor_consensus::Algorithm;
 use std::sync::{Arc, Mutex};
@@ -17,8 +17,8 @@ use std::time::Duration;
 const LOAD: u64 = 70;
 /// A larger cluster has a roster instead of gossip.
 const GOSSIPING_MAX: usize = 200;
-/// The time between the starts of two client agents.
-const START_INTERVAL: u64 = 20 * MS;
+/// The time within which the client agents start: one interval of their heartbeats.
+const START: u64 = 2 * SECOND;
 /// How long the load is measured.
 const SAMPLE: u64 = 15 * SECOND;
 /// How long all must stay well to count as recovered. It covers a renewal of every session.
@@ -104,7 +104,8 @@ impl Trial {
     /// A steady cluster at the measured unit costs.
     fn start(algorithm: Algorithm, seed: u64, agents: usize) -> Result<Self, String> {
         let mut world = Cluster::world(algorithm, seed, agents.saturating_sub(SERVERS));
-        world.costs = Some(Costs::MEASURED);
+        // The start is not under test, so the servers are fast until it is over.
+        world.costs = Some(Costs { percent: 10, ..Costs::MEASURED });
         if agents > GOSSIPING_MAX {
             world.use_roster();
         }
@@ -113,9 +114,10 @@ impl Trial {
             trial.cluster.start_client(client);
             let upstream = trial.cluster.upstream(client);
             trial.applications.push((client, Application::start(&mut trial.cluster.world, client, upstream)));
-            trial.cluster.world.run(START_INTERVAL);
+            trial.cluster.world.run(START / agents as u64);
         }
         trial.await_recovery().map_err(|problem| format!("after the start, {problem}"))?;
+        trial.cluster.world.costs = Some(Costs::MEASURED);
         Ok(trial)
     }
 
@@ -149,6 +151,19 @@ impl Trial {
 
     fn run_second(&mut self) {
         self.cluster.world.run(SECOND);
+        if std::env::var("SIM_DEBUG").is_ok() {
+            let w = &self.cluster.world;
+            eprintln!(
+                "{} leader {:?} delay {:?} conns {:?} hs {} req {} {:?}",
+                w.now / SECOND,
+                w.leader(),
+                [0, 1, 2].map(|s| w.queue_delay(s) / crate::MS),
+                [0, 1, 2].map(|s| w.connections_to(s)),
+                w.costs.map_or(0, |c| c.handshakes),
+                w.traffic.get(&(w.now / SECOND - 1)).map_or(0, |l| l.requests),
+                self.check()
+            );
+        } // DEBUG
         self.instances_lost = self.instances_lost.max(convergence::failed_clients(&self.cluster));
     }
 
