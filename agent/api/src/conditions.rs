@@ -42,6 +42,7 @@ pub enum Source {
     Monitor,
     Verdicts,
     ConfigEntries,
+    Admission,
     /// The xDS stream with this number.
     Proxy(u64),
 }

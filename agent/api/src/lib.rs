@@ -6,7 +6,8 @@
 //! 2. the route's handler returns a [`call::Plan`], without waiting for anything;
 //! 3. [`dispatch`] executes the plan here or from the [`cache`], or has [`forward`] send the request to a server, where
 //!    [`port`] admits it;
-//! 4. a blocking query waits in the [`hub`].
+//! 4. a server that has too much to do makes it wait in [`admission`];
+//! 5. a blocking query waits in the [`hub`].
 //!
 //! The async functions have no runtime. Sockets, timers and the log come from a [`host::Host`], which the runtime
 //! and the simulator implement; what is remembered between requests is in [`state::State`].
@@ -23,6 +24,7 @@
 //! - [`http::mesh`] serves config entries, intentions and discovery chains.
 
 pub mod acl;
+pub mod admission;
 pub mod authorize;
 pub mod ca;
 pub mod cache;

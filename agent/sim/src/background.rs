@@ -103,6 +103,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             monitor::run(host, &host.state, probe).await;
         }
         Task::Verdicts => verdicts::run(host, &host.state).await,
+        Task::Admission => lictor_api::admission::run(host, host.state.admission()).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Protection => protection::run(host).await,
         Task::RemoteViews => refresh::remote_views(host, host.state.cache()).await,

@@ -8,6 +8,7 @@ use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::cache::views;
+use lictor_api::host::Host as _;
 use lictor_api::port::{self, Endpoint};
 use lictor_api::rpc::{AskedCertificate, Failed, wan};
 use std::fmt::Display;
@@ -193,7 +194,11 @@ impl World {
     fn report_leader(&self, server: usize, client: usize) {
         let address = self.nodes[server].rpc_address();
         if let Some((server, client)) = self.process(server).zip(self.process(client)) {
-            client.host.state.servers().responded(address, server.view.leader.as_ref().map(|leader| leader.rpc));
+            let known = client.host.state.servers();
+            known.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc), client.host.now());
+            if let Some(delay) = server.host.state.admission().retry_after(server.host.now()) {
+                known.set_retry_after(delay, client.host.now());
+            }
         }
     }
 

@@ -15,6 +15,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
             &["cache"],
             &["wan"],
             &["authorize"],
+            &["admission"],
             &["forward"],
             &["host"],
             &["state"],

@@ -2,7 +2,8 @@
 
 use super::Filtered;
 use crate::acl::{self, Caller, Permissions, Principal};
-use crate::call::Consistency;
+use crate::admission;
+use crate::call::{Call, Consistency};
 use crate::forward::consistent_view;
 use crate::host::Host;
 use lictor_base::time::Instant;
@@ -20,13 +21,14 @@ pub(crate) enum Grant {
     Handler,
 }
 
-/// Executes a command at the leader. `Err` holds the log's response if the command was not applied, or may not have
-/// been.
+/// Executes a command at the leader. `call` is the HTTP request that it comes from. `Err` holds the log's response if the
+/// command was not applied, or may not have been.
 pub(crate) async fn execute<H: Host>(
     host: &H,
     command: Command,
     caller: &Caller,
     grant: Grant,
+    call: Option<&Call>,
     deadline: Instant,
 ) -> Result<Filtered<Outcome>, Answer> {
     let filtered = |outcome| Ok(Filtered::outcome(outcome, &caller.may));
@@ -46,7 +48,7 @@ pub(crate) async fn execute<H: Host>(
             return filtered(outcome);
         }
     }
-    match host.write(command, deadline).await {
+    match admission::write(host, command, &caller.who, call, deadline).await {
         Answer::Applied(outcome) => filtered(outcome),
         other => Err(other),
     }

@@ -60,13 +60,16 @@ pub(crate) async fn submit_for_client<H: Host>(
     Ok(outcome.map(Filtered::into_inner))
 }
 
-/// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
+/// Applies a command that another agent forwarded. It is proposed at most once: the origin repeats it.
 pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
     let Submission { command, hops, budget_ms, token } = submission;
-    match submit_once(host, &command, Submitter::Token(&token), hops, deadline(host, budget_ms)).await {
-        Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
-        Attempt::Unserved(reason) => Submitted::Unserved(reason),
-        Attempt::Lost => Submitted::Unknown,
+    let deadline = deadline(host, budget_ms);
+    let attempt = || submit_once(host, &command, Submitter::Token(&token), hops, deadline);
+    // A sender that claims to be the origin must not make this server retry for as long as one.
+    match with_retries(host, hops.max(1), Operation::Write, attempt).await {
+        Ok(Some(outcome)) => Submitted::Applied(outcome.into_inner()),
+        Ok(None) => Submitted::Unknown,
+        Err(reason) => Submitted::Unserved(reason),
     }
 }
 
@@ -89,7 +92,7 @@ async fn submit_once<H: Host>(
     };
     let budget_ms = budget_ms(host, deadline);
     let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
-    let attempts = try_each(servers, Operation::Repeatable, |server| forward_to(host, &submission, server));
+    let attempts = try_each(host, servers, Operation::Repeatable, |server| forward_to(host, &submission, server));
     attempts.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
 }
 
@@ -104,7 +107,7 @@ async fn execute_here<H: Host>(
         Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
     };
     match caller {
-        Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, deadline)
+        Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, None, deadline)
             .await
             .map_or_else(|answer| not_applied(&answer), Attempt::Done),
         // A leader without a lease may have a successor that knows the token.

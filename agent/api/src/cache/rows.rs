@@ -2,9 +2,10 @@
 
 use crate::acl::{Permissions, TokenError};
 use crate::authorize::{self, Filtered};
-use crate::forward::{confirmed_view, follows_log, servers_from_subscription};
+use crate::forward::{confirmed_view, follows_log, named_delay, retry_delay, servers_from_subscription};
 use crate::host::Host;
 use crate::rpc::AskedPart;
+use lictor_base::backoff::Backoff;
 use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Status, Store};
@@ -18,7 +19,8 @@ pub(crate) const PART_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers tried for one fetch.
 const SERVERS_MAX: usize = 3;
 /// The backoff between the attempts of one fetch. Servers that have just started need a moment.
-const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 800, 1600];
+const RETRY: Backoff = Backoff::new(Duration::from_millis(70), Duration::from_secs(2));
+const RETRIES_MAX: usize = 6;
 
 /// The rows of a scope that a token may see, from this server's view or from a server; `None` if none can send them
 /// now. With `current`, the remote server first confirms its state with a quorum.
@@ -58,6 +60,10 @@ async fn request_from_servers<H: Host>(host: &H, request: &AskedPart) -> Option<
         if let Ok(rows) = host.fetch(server, request, PART_TIMEOUT).await {
             return Some(rows);
         }
+        // A full sync can wait, and each server would ask the same leader.
+        if request.current && named_delay(host).is_some() {
+            break;
+        }
     }
     None
 }
@@ -77,14 +83,15 @@ async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchRes
 pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn() + Sync) -> Option<FetchResult> {
     let scope = Scope::Node(host.facts().node_name.to_string());
     let request = AskedPart { scope, known, token: host.speakers().credential(&Credential::Agent), current: true };
-    for backoff in BACKOFF_MS {
+    let mut backoff = RETRY;
+    for _ in 0..RETRIES_MAX {
         let leadership = host.leadership();
         let found = try_own_rows(host, &request).await;
         if found.is_some() {
             return found;
         }
         on_retry();
-        host.pause(Duration::from_millis(backoff), leadership).await;
+        host.pause(retry_delay(host, backoff.delay(&mut host.rng())), leadership).await;
     }
     try_own_rows(host, &request).await
 }

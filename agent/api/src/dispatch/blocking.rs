@@ -3,13 +3,14 @@
 //! A query that needs the leader is forwarded to each new leader. A stale query leaves a server whose view is outdated:
 //! it goes to the leader if one is known, and otherwise back to its sender. There it waits for its remaining time.
 
+use crate::admission;
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
 use crate::forward::{
     BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, confirmed_view, consistent_view, ensure_leader,
     forward_to_leader, place_write,
 };
 use crate::host::{Attempt, Host, large_size, sleep, unless};
-use crate::hub::{Found, Unheard};
+use crate::hub::{BULK, Found, Unheard};
 use lictor_catalog::{Index, Store};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -123,12 +124,16 @@ pub(super) async fn find<H: Host>(
     view: &Arc<View>,
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
-    if read.subject.estimate_size(&view.store) < large_size(host) {
+    let size = read.subject.estimate_size(&view.store);
+    if size < large_size(host) {
         return Ok(host.find(view, read));
     }
     if request.batched {
         return Err(Attempt::Unserved(Unserved::Busy));
     }
+    // The largest wait for memory instead, and must not take the places of the others.
+    let _permit =
+        if size < BULK { admission::large_read(host, request).await.map_err(Attempt::Unserved)? } else { None };
     // Boxed, so that it does not make every waiting query larger.
     let found = Box::pin(find_large(host, read)).await?;
     Ok(found.map_or_else(|| host.find(view, read), |found| (found, false)))

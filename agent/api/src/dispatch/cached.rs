@@ -4,7 +4,7 @@ use super::client;
 use crate::authorize;
 use crate::cache::reads::{self, CacheableRead};
 use crate::call::{Call, Reply};
-use crate::forward::{RequestContext, Wait};
+use crate::forward::{RequestContext, Wait, retry_delay};
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::meta::ResponseKind;
 use lictor_base::time::format_duration;
@@ -53,13 +53,12 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
             Attempt::Done(reply) if ResponseKind::of(&reply) != ResponseKind::ServerError => {
                 return Attempt::Done(read.newest(reply));
             }
-            busy @ Attempt::Unserved(Unserved::Busy) => return busy,
             failure => failure,
         };
         let is_usable = |last: &Reply| is_new(last) || (read.limits.is_cached && last.index() == client_index);
         let Some(last) = read.last().filter(is_usable) else { return failure };
         match wait.filter(|wait| !is_new(&last) && host.now() < wait.until) {
-            Some(wait) => sleep(host, wait.until.since(host.now()).min(RETRY_INTERVAL)).await,
+            Some(wait) => sleep(host, wait.until.since(host.now()).min(retry_delay(host, RETRY_INTERVAL))).await,
             None => return Attempt::Done(last),
         }
     }

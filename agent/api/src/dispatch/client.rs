@@ -79,7 +79,8 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
         request.call.params.has("stale") || request.call.params.has("max_stale") || Wait::of(host, request).is_some();
     let local = || if any_server { servers(host) } else { servers_from_leader(host) };
     let result =
-        try_each(wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), send).await;
+        try_each(host, wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), send)
+            .await;
     let is_stale = request.call.params.has("stale");
     // A server without a leader also returns a stale blocking query unserved, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, request).is_some();

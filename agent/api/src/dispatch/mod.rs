@@ -23,15 +23,14 @@ use crate::acl::Principal;
 use crate::authorize::{self, Grant};
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::{
-    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, unserved_response,
-    with_blocking_retries,
+    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, with_blocking_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::http::route::{Body, Route, ServedBy};
 use crate::http::routes::{self, Found};
 use crate::http::{self, Context, answer};
 use crate::rpc::{Answered, Forwarded};
-use crate::wan;
+use crate::{admission, wan};
 use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
 use read::read;
@@ -69,9 +68,9 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             let call = stale.as_deref().unwrap_or(call);
             let rewritten = wan::rewritten(host, route, call);
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
-            let reply = match request.over_rate(host) {
-                Some(refusal) => refusal,
-                None => dispatch(host, &request).await.unwrap_or_else(unserved_response),
+            let reply = match admission::start_call(host, &request).await {
+                Ok(()) => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
+                Err(refusal) => refusal,
             };
             (translate::translated(host, call, reply), Some(route))
         }
@@ -135,7 +134,8 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             }
         }
     };
-    if let Some(refusal) = request.over_rate(host) {
+    // As a response, which no agent retries.
+    if let Err(refusal) = admission::start_call(host, &request).await {
         return Answered::Reply(refusal);
     }
     match dispatch(host, &request).await {
@@ -163,8 +163,11 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
 /// Attempts a request, with retries, until it is served or given up.
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
+    // The sender of a batch repeats a large read by itself, so that refusal is not held.
+    let is_final = |reason| request.batched && reason == Unserved::Busy;
+    let attempt = || attempt(host, request);
     let result =
-        with_blocking_retries(host, request.hops, request.operation(), blocks_until, || attempt(host, request)).await?;
+        with_blocking_retries(host, request.hops, request.operation(), blocks_until, is_final, attempt).await?;
     let mut reply =
         result.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
     if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {

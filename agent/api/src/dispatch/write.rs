@@ -89,7 +89,7 @@ pub(super) async fn write<H: Host>(
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
     let leadership = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
-    let answer = match Box::pin(execute(host, command, caller, grant, request.deadline)).await {
+    let answer = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
         Ok(outcome) => {
             return Attempt::Done(http::mesh::support::with_warnings(
                 entry.as_deref(),

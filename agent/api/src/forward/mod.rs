@@ -2,8 +2,8 @@
 //!
 //! The rules: a call is forwarded at most twice inside a datacenter: to the leader, and by a client agent that does
 //! not know or reach it, to any server first.
-//! Only the origin holds a call: while there is no leader it retries for the hold time (7 s), then answers `No cluster
-//! leader`. A write is retried only if it surely was not proposed; if its answer was lost, the client gets the error
+//! While there is no leader, the origin retries for the hold time (7 s), then answers `No cluster leader`. The first
+//! server holds each attempt for a while, so that it is served as soon as there is one. A write is retried only if it surely was not proposed; if its answer was lost, the client gets the error
 //! that the outcome is unknown. Reads may always be retried.
 
 mod consistency;

@@ -1,9 +1,9 @@
-//! When a request is repeated, and when it is given up.
+//! When a request is repeated, and when it is given up. [`retry_delay`] is the policy for all that agents repeat.
 
 use crate::call::Reply;
 use crate::host::{Attempt, Host, Operation};
 use crate::hub::RELEASE_INTERVAL;
-use crate::rpc::HOPS_MAX;
+use lictor_base::backoff::{self, Backoff};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Outcome;
@@ -14,9 +14,11 @@ use std::time::Duration;
 /// An attempt that took this long is assumed to have blocked at a server, and restarts the hold time. It is shorter
 /// than the interval at which the hub releases waiters, so that stale queries survive any time without a leader.
 pub(crate) const BLOCKED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
-/// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
-/// earlier releases do not retry such a query.
-pub(crate) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
+/// How long the first server holds a request that it cannot serve. It outlasts most elections, and slows the agents of
+/// earlier releases too. It is not longer, since this server may be the only one without a leader.
+pub(crate) const SERVER_HOLD: Duration = Duration::from_millis(1500);
+const _: () = assert!(SERVER_HOLD.as_millis() < BLOCKED_MIN.as_millis());
+const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub enum Decision<T> {
     Done(T),
     /// The response was lost, and a retry could apply the write twice.
     Unknown,
-    /// The hold time is over, or this is not the agent that the client called, which alone retries.
+    /// The hold time is over, or the request has been forwarded.
     GiveUp(Unserved),
     /// Retry after this backoff, or as soon as a leader is known.
     Retry(Duration),
@@ -41,11 +43,12 @@ pub struct RetryState {
     pub tries: u32,
     /// A response was lost: the write may have been applied.
     lost: bool,
+    backoff: Backoff,
 }
 
 impl RetryState {
     pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
-        Self { hops, operation, hold_until, tries: 0, lost: false }
+        Self { hops, operation, hold_until, tries: 0, lost: false, backoff: RETRY }
     }
 
     /// Decides what to do after an attempt.
@@ -63,9 +66,7 @@ impl RetryState {
         if self.hops > 0 || now >= self.hold_until {
             return if self.lost { Decision::Unknown } else { Decision::GiveUp(reason) };
         }
-        // From 10 ms, doubling up to 160 ms, with jitter so that held requests do not retry all at once.
-        let ceiling = Duration::from_millis(5 << self.tries.min(5));
-        Decision::Retry(ceiling / 4 + rng.span(ceiling))
+        Decision::Retry(self.backoff.delay(rng))
     }
 }
 
@@ -102,39 +103,79 @@ pub async fn with_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     operation: Operation,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    with_blocking_retries(host, hops, operation, None, attempt).await
+    with_blocking_retries(host, hops, operation, None, |_| false, attempt).await
 }
 
 /// As [`with_retries`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
+/// A server does not hold a request for a reason that `is_final`.
 pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
     operation: Operation,
     blocks_until: Option<Instant>,
+    is_final: impl Fn(Unserved) -> bool,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    let mut retry = RetryState::new(hops, operation, host.now() + host.hold());
+    let hold = match hops {
+        0 => host.hold(),
+        1 => host.hold().min(SERVER_HOLD),
+        _ => Duration::ZERO,
+    };
+    let mut begun = host.now();
+    // With 0 hops, since the hold time alone limits the retries here.
+    let mut retry = RetryState::new(0, operation, begun + hold);
     loop {
         // Read before the attempt, so that a change of leadership during it ends the backoff after it.
         let leadership = host.leadership();
-        let begun = blocks_until.and_then(|until| {
-            let now = host.now();
-            (now < until).then_some(now)
-        });
         let result = attempt().await;
+        let reason = match result {
+            Attempt::Done(response) => return Ok(Some(response)),
+            Attempt::Unserved(reason) if hops > 0 && (is_final(reason) || is_own_problem(host, reason)) => {
+                return Err(reason);
+            }
+            Attempt::Unserved(reason) => Some(reason),
+            Attempt::Lost => None,
+        };
         let now = host.now();
-        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= BLOCKED_MIN) {
-            // With 0 hops, so that the first server retries too, as otherwise only the origin does.
-            let hold = if hops == 0 { host.hold() } else { ELECTION_HOLD };
+        if blocks_until.is_some_and(|until| begun < until) && now.since(begun) >= BLOCKED_MIN {
             retry = RetryState::new(0, operation, now + hold);
         }
-        match retry.after(result, now, &mut host.rng()) {
-            Decision::Done(response) => return Ok(Some(response)),
-            Decision::Unknown => return Ok(None),
+        let failure = reason.map_or(Attempt::<()>::Lost, Attempt::Unserved);
+        let delay = match retry.after(failure, now, &mut host.rng()) {
+            Decision::Done(()) | Decision::Unknown => return Ok(None),
             Decision::GiveUp(reason) => return Err(reason),
-            Decision::Retry(backoff) => host.pause(backoff, leadership).await,
+            Decision::Retry(delay) if reason == Some(Unserved::Busy) => retry_delay(host, delay),
+            // The time that a server has held the attempt counts, or a failover would take longer.
+            Decision::Retry(delay) => stretched(host, delay).saturating_sub(now.since(begun)),
+        };
+        host.pause(delay.min(retry.hold_until.since(now)), leadership).await;
+        if host.leadership() != leadership {
+            // A new leader is ready in a moment.
+            retry.backoff = RETRY;
         }
+        begun = host.now();
     }
+}
+
+/// Whether other servers can probably serve what this one cannot.
+fn is_own_problem<H: Host>(host: &H, reason: Unserved) -> bool {
+    reason == Unserved::NotCaughtUp && host.view().leader.is_some()
+}
+
+/// A delay of a backoff, stretched with the number of client agents that may retry at the same time.
+pub(crate) fn stretched<H: Host>(host: &H, delay: Duration) -> Duration {
+    if host.facts().config.server { delay } else { delay * backoff::stretch(host.local().members.len()) }
+}
+
+/// The time until a retry: the stretched delay of a backoff, or about the one that an overloaded server has named.
+pub fn retry_delay<H: Host>(host: &H, delay: Duration) -> Duration {
+    let named = named_delay(host).map(|named| named / 2 + host.rng().span(named));
+    stretched(host, delay.max(named.unwrap_or_default()))
+}
+
+/// The delay that an overloaded server has named, while it lasts.
+pub(crate) fn named_delay<H: Host>(host: &H) -> Option<Duration> {
+    host.state()?.servers().retry_after(host.now())
 }
 
 pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {

@@ -1,6 +1,6 @@
 //! Chooses the servers for a request, and sends it to one after the other.
 
-use super::{CALL_TIMEOUT, Placement, RequestContext, Wait, budget_ms, place_write};
+use super::{CALL_TIMEOUT, Placement, RequestContext, SERVER_HOLD, Wait, budget_ms, place_write};
 use crate::call::Reply;
 use crate::host::{Attempt, Host, Operation, unless};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
@@ -10,7 +10,7 @@ use lictor_core::view::{LocalView, View};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The live servers of this datacenter, in random order.
+/// The live servers of this datacenter, in random order. Those that have lately served nothing come last.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let members = &host.local().members;
     let datacenter = &host.facts().config.datacenter;
@@ -19,6 +19,9 @@ pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
         None => lictor_core::server::rpc_addresses(members, datacenter),
     };
     host.rng().shuffle(&mut servers);
+    if let Some(state) = host.state() {
+        state.servers().postpone_unhelpful(&mut servers, host.now());
+    }
     servers
 }
 
@@ -61,11 +64,12 @@ pub fn forwarding_targets<H: Host>(
     }
 }
 
-/// Tries the servers in turn until one serves the request: the next may have caught up, know the leader, or belong to
-/// this agent's cluster. A write whose response is lost is not sent to another.
+/// One attempt at a request. It goes to the first server that serves it, holds it or is overloaded; the others cannot be
+/// reached, have not caught up, or belong to another cluster. A write whose response is lost is not sent to another.
 ///
 /// `Err` is the reason of a server that refused this agent, if no other responded.
-pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
+pub async fn try_each<H: Host, T, F: Future<Output = Result<Attempt<T>, Failed>>>(
+    host: &H,
     servers: Vec<SocketAddr>,
     operation: Operation,
     send: impl Fn(SocketAddr) -> F,
@@ -73,10 +77,19 @@ pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     let mut refusal = None;
     let mut unserved = None;
     for server in servers {
+        let sent = host.now();
         match send(server).await {
             Ok(Attempt::Done(response)) => return Ok(Attempt::Done(response)),
             Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
-            Ok(Attempt::Unserved(reason)) => unserved = Some(reason),
+            Ok(Attempt::Unserved(reason)) => {
+                unserved = Some(reason);
+                if let Some(state) = host.state() {
+                    state.servers().unserved(server, host.now());
+                }
+                if reason == Unserved::Busy || host.now().since(sent) >= SERVER_HOLD / 2 {
+                    break;
+                }
+            }
             Err(Failed::Refused(reason)) => refusal = Some(reason),
             Ok(Attempt::Lost) | Err(Failed::Lost | Failed::NotSent) => {}
         }
@@ -97,7 +110,7 @@ pub(crate) async fn forward_to_any<H: Host>(
         return Attempt::Unserved(Unserved::NoLeader);
     }
     // Boxed, so that requests that are not forwarded, such as most blocking queries at a server, stay small.
-    let attempts = Box::pin(try_each(servers, request.operation(), |server| forward_to(host, request, server)));
+    let attempts = Box::pin(try_each(host, servers, request.operation(), |server| forward_to(host, request, server)));
     attempts.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
 }
 

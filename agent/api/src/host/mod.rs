@@ -77,6 +77,12 @@ pub trait Host: Sync {
     /// Waits for `span`, or until [`Host::leadership`] differs from `seen`.
     fn pause(&self, span: Duration, seen: u64) -> impl Future<Output = ()> + Send;
 
+    /// Waits until the tasks that are ready now have run.
+    #[doc(hidden)]
+    fn yield_now(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
     /// Proposes a command to this server's log.
     fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Answer> + Send;
 

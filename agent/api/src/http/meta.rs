@@ -29,7 +29,8 @@ impl ResponseKind {
             403 => Self::TokenError,
             404 => Self::NotFound,
             413 => Self::Denial,
-            500.. => Self::ServerError,
+            // An overloaded server has said nothing about the request.
+            429 | 500.. => Self::ServerError,
             _ => Self::ClientError,
         }
     }

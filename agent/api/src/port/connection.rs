@@ -62,6 +62,11 @@ impl PeerConnection {
         self.hello.get()
     }
 
+    /// The node name in the greeting.
+    pub fn name(&self) -> Option<&str> {
+        Some(&self.hello()?.name)
+    }
+
     /// Records the caller's greeting, if this server accepts it. The first one stays.
     pub fn greet(&self, ours: &Hello, theirs: Hello) -> Result<(), PortError> {
         ours.admit(&theirs)?;

@@ -12,6 +12,7 @@ mod wan;
 pub use connection::{Peer, PeerConnection};
 
 use crate::acl::TokenError;
+use crate::admission;
 use crate::cache::views::{self, Format};
 use crate::dispatch::{monitors, serve_forwarded};
 use crate::forward::{confirmed_view, status};
@@ -23,6 +24,7 @@ use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
 };
+use crate::state::admission::Class;
 use crate::wan::rows;
 use bytes::Bytes;
 use lictor_consensus::COMMAND_BYTES_MAX;
@@ -52,11 +54,8 @@ pub enum Endpoint {
     Calls,
     /// The subscription of earlier releases.
     Follow,
-    /// The subscription of a client cache. With `status`, heartbeats also name the leader and the peer's registration.
-    Subscribe {
-        format: Format,
-        status: bool,
-    },
+    /// The subscription of a client cache.
+    Subscribe(Format),
     /// A backup. With `token`, the request carries one.
     Save {
         token: bool,
@@ -132,8 +131,8 @@ impl Endpoint {
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             "/follow" => Self::Follow,
-            SUBSCRIBE => Self::Subscribe { format: Format::Deltas, status: true },
-            LEGACY_SUBSCRIBE => Self::Subscribe { format: Format::LegacyDeltas, status: false },
+            SUBSCRIBE => Self::Subscribe(Format::Deltas),
+            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
             remote::HELLO => Self::RemoteHello,
@@ -158,6 +157,18 @@ impl Unary {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor => rpc::monitor::REPORT_MAX,
             _ => MESSAGE_MAX,
+        }
+    }
+
+    /// `None` if the class depends on the body, or if the request costs less than a refusal.
+    const fn class(self) -> Option<Class> {
+        match self {
+            Self::Identify { .. } => Some(Class::Health),
+            // The read of a full sync.
+            Self::Part(PartFormat::Token { current: true }) => Some(Class::Background),
+            Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
+            Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
+            Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
         }
     }
 
@@ -237,14 +248,14 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow
-        | Endpoint::Subscribe { .. }
+        | Endpoint::Subscribe(_)
         | Endpoint::Save { .. } => {
             connection.check_cluster(host)?;
             connection.check_revocation(host)?;
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
-    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe { .. })
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(_))
         && connection.subscribed.swap(true, Ordering::Relaxed)
     {
         return Err(Unserved::Busy.into());
@@ -262,6 +273,9 @@ pub async fn serve<H: ClusterMember>(
     request: Unary,
     body: Bytes,
 ) -> Result<Message, PortError> {
+    if let Some(class) = request.class() {
+        admission::start(host, class, connection.name()).await?;
+    }
     let response = match request {
         Unary::Call | Unary::BatchedCall => {
             let batched = request == Unary::BatchedCall;

@@ -2,8 +2,9 @@
 //! steps of a restore.
 
 use super::{PeerConnection, PortError};
+use crate::admission;
 use crate::authorize::submit_forwarded;
-use crate::host::{Host, Operation};
+use crate::host::{Host, Operation, sleep};
 use crate::http::registration;
 use crate::rpc::{Submission, Submitted};
 use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal};
@@ -35,7 +36,12 @@ pub(super) async fn submit<H: Host>(
     };
     // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
     if !matches!(command, Command::Restore(_)) && host.over_rate(Operation::Write).is_some() {
+        sleep(host, admission::REFUSAL_DELAY).await;
         return Submitted::Unserved(Unserved::Busy);
+    }
+    let node = admission::node_of(&command).map(|node| node.as_str());
+    if let Err(reason) = admission::start(host, admission::class_of_command(&command), node).await {
+        return Submitted::Unserved(reason);
     }
     let writes_node = match &command {
         Command::Register(register) => !register.skip_node_update,

@@ -105,6 +105,8 @@ pub const LINEAGE: &str = "x-lictor-lineage";
 pub const MACHINE: &str = "x-lictor-machine";
 /// The optional header of responses that names the server's leader, by the address of its server port.
 pub const LEADER: &str = "x-lictor-leader";
+/// The optional header of responses by which an overloaded server delays the agent's retries, in ms.
+pub const RETRY_AFTER: &str = "x-lictor-retry-after";
 /// Maximum number of times that a call may be forwarded inside a datacenter.
 pub const HOPS_MAX: u8 = 2;
 

@@ -1,5 +1,6 @@
 //! What an agent remembers between requests. Nothing here sends a request or reads a clock.
 
+pub mod admission;
 #[doc(hidden)]
 pub mod bridge;
 pub mod cache;
@@ -16,6 +17,7 @@ use crate::acl::Issuers;
 use crate::ca::vault::Vault;
 use crate::conditions::Conditions;
 use crate::hub::Thresholds;
+use admission::Admission;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
@@ -40,6 +42,7 @@ pub struct State {
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
     options: Options,
+    admission: Admission,
     servers: KnownServers,
     federation: Federation,
     cache: ClientCache,
@@ -66,6 +69,7 @@ impl State {
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
             options,
+            admission: Admission::default(),
             servers: KnownServers::default(),
             federation,
             cache: ClientCache::default(),
@@ -89,6 +93,10 @@ impl State {
 
     pub const fn options(&self) -> &Options {
         &self.options
+    }
+
+    pub const fn admission(&self) -> &Admission {
+        &self.admission
     }
 
     pub const fn monitoring(&self) -> &Monitoring {

@@ -2,9 +2,12 @@
 //!
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_gossip::{ClusterHistory, Lineage, Member};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -15,6 +18,11 @@ const AVOID_FOR: Duration = Duration::from_secs(10);
 /// How long the leader may leave all requests unanswered before it counts as failed. It is less than an election takes,
 /// and far less than the connection needs to notice a machine that is gone.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
+/// How long a server without a leader is tried last, since it would hold requests that another may serve.
+const POSTPONE_FOR: Duration = Duration::from_secs(30);
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// The longest delay that a server may name.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
 /// The addresses of the servers, and the presumed leader among them.
 #[derive(Debug, Default)]
@@ -36,6 +44,12 @@ struct State {
     silent_since: Option<Instant>,
     /// A presumed leader that did not respond, and when.
     failed: Option<(SocketAddr, Instant)>,
+    /// When each server last had no leader or left a request unserved, unless it has named a leader since.
+    unhelpful: BTreeMap<SocketAddr, Instant>,
+    /// The servers to which the last connection failed, and when the next may be opened.
+    unreachable: BTreeMap<SocketAddr, (Instant, Backoff)>,
+    /// The delay that an overloaded server has named, and when.
+    retry_after: Option<(Duration, Instant)>,
 }
 
 impl KnownServers {
@@ -43,7 +57,13 @@ impl KnownServers {
     pub(crate) fn addresses(&self, members: &Arc<[Member]>, datacenter: &str) -> Vec<SocketAddr> {
         let mut state = self.lock();
         if !Arc::ptr_eq(&state.members, members) {
-            state.addresses = lictor_core::server::rpc_addresses(members, datacenter);
+            let addresses = lictor_core::server::rpc_addresses(members, datacenter);
+            if addresses != state.addresses {
+                // A server that has returned is tried at once.
+                state.unreachable.clear();
+                state.unhelpful.clear();
+            }
+            state.addresses = addresses;
             state.members = Arc::clone(members);
         }
         let others = state.reachable.iter().filter(|server| !state.addresses.contains(server));
@@ -76,8 +96,12 @@ impl KnownServers {
     }
 
     /// Notes the response of a server, which names a leader or none.
-    pub fn responded(&self, server: SocketAddr, leader: Option<SocketAddr>) {
+    pub fn responded(&self, server: SocketAddr, leader: Option<SocketAddr>, now: Instant) {
         let mut state = self.lock();
+        match leader {
+            Some(_) => state.unhelpful.remove(&server),
+            None => state.unhelpful.insert(server, now),
+        };
         state.failed.take_if(|(failed, _)| *failed == server);
         if state.leader == Some(server) || leader.is_some_and(|leader| Some(leader) != state.leader) {
             state.silent_since = None;
@@ -86,6 +110,45 @@ impl KnownServers {
         if leader.is_some() || state.leader == Some(server) {
             state.leader = leader;
         }
+    }
+
+    /// Notes that a server has returned a request without serving it.
+    pub(crate) fn unserved(&self, server: SocketAddr, now: Instant) {
+        self.lock().unhelpful.insert(server, now);
+    }
+
+    /// Moves the servers that have lately been of no use to the end, the latest last, so that retries go to each in turn.
+    pub(crate) fn postpone_unhelpful(&self, servers: &mut [SocketAddr], now: Instant) {
+        let mut state = self.lock();
+        state.unhelpful.retain(|_, since| now.since(*since) < POSTPONE_FOR);
+        servers.sort_by_key(|server| state.unhelpful.get(server).copied());
+    }
+
+    /// Notes the delay that an overloaded server has named.
+    pub fn set_retry_after(&self, delay: Duration, now: Instant) {
+        self.lock().retry_after = Some((delay.min(RETRY_AFTER_MAX), now));
+    }
+
+    /// That delay, until it has passed.
+    pub(crate) fn retry_after(&self, now: Instant) -> Option<Duration> {
+        let (delay, named) = self.lock().retry_after?;
+        (now.since(named) < delay).then_some(delay)
+    }
+
+    /// Whether a client agent may open a connection now. All its requests share one backoff for each server.
+    pub fn may_connect(&self, server: SocketAddr, now: Instant) -> bool {
+        self.lock().unreachable.get(&server).is_none_or(|(next, _)| now >= *next)
+    }
+
+    pub fn connect_failed(&self, server: SocketAddr, now: Instant, rng: &mut Rng) {
+        let mut state = self.lock();
+        let members = state.members.len();
+        let (next, backoff) = state.unreachable.entry(server).or_insert((now, RECONNECT));
+        *next = now + backoff.stretched_delay(members, rng);
+    }
+
+    pub fn connected(&self, server: SocketAddr) {
+        self.lock().unreachable.remove(&server);
     }
 
     /// Notes that a server did not respond.
@@ -133,12 +196,12 @@ mod tests {
     #[test]
     fn the_reported_leader_is_asked_first_until_it_knows_none() {
         let known = KnownServers::default();
-        known.responded(server(1), Some(server(3)));
-        known.responded(server(2), None);
+        known.responded(server(1), Some(server(3)), Instant(0));
+        known.responded(server(2), None, Instant(0));
         assert_eq!(order(&known, Instant(0)), [3, 1, 2]);
-        known.responded(server(3), None);
+        known.responded(server(3), None, Instant(0));
         assert_eq!(order(&known, Instant(0)), [1, 2, 3]);
-        known.responded(server(1), Some(server(9)));
+        known.responded(server(1), Some(server(9)), Instant(0));
         assert_eq!(order(&known, Instant(0)), [1, 2, 3], "it is no member");
     }
 
@@ -146,21 +209,55 @@ mod tests {
     fn a_silent_leader_is_asked_last_until_it_responds() {
         let known = KnownServers::default();
         let late = Instant(1) + SILENCE_MAX;
-        known.responded(server(1), Some(server(2)));
+        known.responded(server(1), Some(server(2)), Instant(0));
         assert_eq!(order(&known, Instant(0)), [2, 1, 3]);
-        known.responded(server(1), Some(server(2)));
+        known.responded(server(1), Some(server(2)), Instant(0));
         assert_eq!(order(&known, late), [1, 3, 2]);
-        known.responded(server(2), Some(server(2)));
+        known.responded(server(2), Some(server(2)), Instant(0));
         assert_eq!(order(&known, late + SILENCE_MAX * 2), [2, 1, 3]);
     }
 
     #[test]
     fn a_leader_that_only_the_others_reach_is_asked_last_for_a_while() {
         let known = KnownServers::default();
-        known.responded(server(1), Some(server(2)));
+        known.responded(server(1), Some(server(2)), Instant(0));
         known.failed(server(2), Instant(0));
-        known.responded(server(1), Some(server(2)));
+        known.responded(server(1), Some(server(2)), Instant(0));
         assert_eq!(order(&known, Instant(1)), [1, 3, 2]);
         assert_eq!(order(&known, Instant(0) + AVOID_FOR), [2, 1, 3]);
+    }
+
+    #[test]
+    fn servers_without_a_leader_are_asked_last_and_in_turn() {
+        let known = KnownServers::default();
+        let order = |now| {
+            let mut servers = [1, 2, 3].map(server);
+            known.postpone_unhelpful(&mut servers, now);
+            servers.map(|server| server.port())
+        };
+        known.responded(server(2), None, Instant(1));
+        known.unserved(server(1), Instant(2));
+        assert_eq!(order(Instant(3)), [3, 2, 1]);
+        known.responded(server(1), Some(server(3)), Instant(3));
+        assert_eq!(order(Instant(3)), [1, 3, 2]);
+        assert_eq!(order(Instant(1) + POSTPONE_FOR), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_server_that_cannot_be_reached_is_dialled_about_once_a_second() {
+        let known = KnownServers::default();
+        let mut rng = Rng::new(1);
+        let mut attempts = 0;
+        for ms in 0..10_000 {
+            let now = Instant(0) + Duration::from_millis(ms);
+            if known.may_connect(server(1), now) {
+                attempts += 1;
+                known.connect_failed(server(1), now, &mut rng);
+            }
+        }
+        assert!((14..=25).contains(&attempts), "{attempts}");
+        assert!(known.may_connect(server(2), Instant(0)));
+        known.connected(server(1));
+        assert!(known.may_connect(server(1), Instant(0)));
     }
 }

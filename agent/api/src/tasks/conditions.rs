@@ -80,6 +80,8 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
                 host.now(),
             );
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
+            let overload = host.state().and_then(|state| state.admission().condition(host.now()));
+            conditions.set(Source::Admission, overload, host.now());
             // Called for its side effect: a jump of the date is noticed only between two observations.
             date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());

@@ -3,6 +3,7 @@
 
 use super::LOG;
 use crate::authorize::{self, Submitter};
+use crate::forward::retry_delay;
 use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
@@ -158,7 +159,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
             refused => {
                 tracing::debug!(target: LOG, "service dependencies were not reported: {refused:?}");
                 dependencies.resend(host.now());
-                sleep(host, backoff.delay(&mut host.rng())).await;
+                sleep(host, retry_delay(host, backoff.delay(&mut host.rng()))).await;
             }
         }
     }

@@ -116,7 +116,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
         while let Err(problem) =
             obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
         {
-            host.pause(retry.failed(&problem), host.leadership()).await;
+            host.pause(forward::retry_delay(host, retry.failed(&problem)), host.leadership()).await;
         }
         sleep(host, RENEWAL_INTERVAL).await;
     }

@@ -67,6 +67,8 @@ pub enum Task {
     Verdicts,
     /// Keeps critical instances registered while their service is below its minimum.
     Protection,
+    /// Lets the requests that wait at a server start, or refuses them.
+    Admission,
     /// Runs the bridge to Consul, which `lictor-migrate` has.
     Bridge,
 }
@@ -94,6 +96,7 @@ impl Task {
             (Self::Monitor, true),
             (Self::Verdicts, config.server),
             (Self::Protection, true),
+            (Self::Admission, config.server),
             (Self::Bridge, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))

@@ -3,7 +3,7 @@
 use crate::cache::reads::{CacheableRead, check_token, refresh_wait};
 use crate::cache::remote;
 use crate::dispatch::cached::revalidate;
-use crate::forward::RequestContext;
+use crate::forward::{RequestContext, retry_delay};
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::meta::{ResponseKind, ResponseMeta};
 use crate::http::routes::{self, Found};
@@ -49,7 +49,8 @@ async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
     let mut state = Refresh::Waiting;
     let mut size = 0;
     while cache.lock().continue_refresh(&key, state, host.now()) {
-        sleep(host, cursor.delay().max(Duration::from_secs(size) / RATE_MAX)).await;
+        let delay = if state == Refresh::Failing { retry_delay(host, cursor.delay()) } else { cursor.delay() };
+        sleep(host, delay.max(Duration::from_secs(size) / RATE_MAX)).await;
         let response = query(host, &key, cursor.index()).await;
         size = response.map_or(0, |(_, size)| size as u64);
         state = match response {

@@ -1,10 +1,11 @@
-//! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
+//! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or falls behind.
 
 use crate::forward;
 use crate::host::{Host, sleep, unless};
-use crate::rpc::views::{Content, Duplex, Registration, Request, Update};
-use crate::rpc::{BEAT, Failed};
+use crate::rpc::views::{Content, Duplex, REGISTRATION, Registration, Request, Update};
+use crate::rpc::{self, BEAT, Failed};
 use crate::state::cache::{ClientCache, Heartbeat};
+use bytes::Bytes;
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
@@ -16,8 +17,10 @@ use std::time::Duration;
 
 /// How long a subscription lasts at most, so that agents spread over servers that came later.
 const LIFETIME: Duration = Duration::from_secs(600);
-/// The same for a server that had no leader to begin with.
-const LIFETIME_WITHOUT_LEADER: Duration = Duration::from_secs(5);
+/// The delays between two searches for a better server, while this one has no leader.
+const SEARCH: Backoff = Backoff::new(BEAT, Duration::from_secs(5));
+/// How long another server may take to report its age.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long a server may take to respond to the first heartbeat.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after any later heartbeat.
@@ -64,6 +67,7 @@ pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
 
 async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
+    let mut better_server = None;
     loop {
         while cache.lock().is_empty() {
             cache.next_change().await;
@@ -73,17 +77,17 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
         let token = cache.token(host);
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
-        let connection = connect(host, cache, &token).await;
+        let connection = connect(host, cache, &token, better_server.take()).await;
         cache.lock().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
         match connection {
             Ok(connection) => {
                 cache.lock().server = Some(connection.server);
                 // Whatever ends it, the remedy is another subscription.
-                let _ = receive_updates(host, cache, &token, connection).await;
+                better_server = receive_updates(host, cache, &token, connection).await.unwrap_or(None);
                 cache.lock().server = None;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
-                    sleep(host, host.rng().span(RECONNECT_JITTER)).await;
+                    sleep(host, host.rng().span(forward::stretched(host, RECONNECT_JITTER))).await;
                     continue;
                 }
             }
@@ -93,28 +97,41 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
             }
             Err(ConnectError::Unreachable) => {}
         }
-        host.pause(backoff.delay(&mut host.rng()), leadership).await;
+        host.pause(forward::retry_delay(host, backoff.delay(&mut host.rng())), leadership).await;
     }
 }
 
-/// Subscribes to the first server that is in contact with a leader, or else to the one with the most recent contact.
+/// Subscribes to the first server that responds.
 async fn connect<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     token: &str,
+    first: Option<SocketAddr>,
 ) -> Result<Connection<H::Stream>, ConnectError> {
-    let mut lagging = Vec::new();
     let mut error = ConnectError::Unreachable;
     let cluster = lineage(host);
-    for server in forward::servers(host) {
+    for server in forward::servers_from(host, first) {
         match open(host, cache, server, cluster, token).await {
-            Ok(Some(connection)) if connection.age < OUTDATED_AFTER => return Ok(connection),
-            Ok(Some(connection)) => lagging.push(connection),
+            Ok(Some(connection)) => return Ok(connection),
             Ok(None) => error = ConnectError::Unsupported,
             Err(_) => {}
         }
     }
-    lagging.into_iter().min_by_key(|connection| connection.age).ok_or(error)
+    Err(error)
+}
+
+/// A server that has a leader, or has lost it much later than `own`, whose state has this age. The others are asked
+/// over shared connections, since a subscription costs each a handshake.
+async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
+    let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
+    for server in forward::servers(host).into_iter().filter(|server| *server != own) {
+        let Ok(response) = host.request(server, REGISTRATION, Bytes::new(), SEARCH_TIMEOUT).await else { continue };
+        // A server of an earlier release shows its age only to a subscriber.
+        if response.is_none_or(|response| rpc::decode(&response).is_ok_and(is_better)) {
+            return Some(server);
+        }
+    }
+    None
 }
 
 fn lineage<H: Host>(host: &H) -> Option<Lineage> {
@@ -138,23 +155,33 @@ async fn open<H: Subscriber>(
     Ok(Some(Connection { server, stream, cluster, age: greeting.stamp.age }))
 }
 
-/// Sends watches and heartbeats and admits the responses, until another subscription is due.
+/// Sends watches and heartbeats and admits the responses, until another subscription is due. Returns the server for
+/// that one, if it has found a better one.
 async fn receive_updates<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     token: &str,
-    Connection { server, mut stream, age, cluster }: Connection<H::Stream>,
-) -> Result<(), Failed> {
+    Connection { server, mut stream, mut age, cluster }: Connection<H::Stream>,
+) -> Result<Option<SocketAddr>, Failed> {
     let started = host.now();
-    let mut had_leader = age < OUTDATED_AFTER;
+    let mut search_backoff = SEARCH;
+    let mut next_search = started;
     // Agents that subscribed together must not move on together.
-    let full_lifetime = LIFETIME.saturating_sub(host.rng().span(LIFETIME / 4));
+    let lifetime = LIFETIME.saturating_sub(host.rng().span(LIFETIME / 4));
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
     let mut deadline = started;
     let mut buffered = 0;
     while host.speakers().secret_for_dns() == token {
+        if age < OUTDATED_AFTER {
+            search_backoff = SEARCH;
+        } else if in_flight.is_none() && host.now() >= next_search {
+            if let Some(better) = find_better_server(host, server, age).await {
+                return Ok(Some(better));
+            }
+            next_search = host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng()));
+        }
         let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
             stream.send(watches).await?;
@@ -180,13 +207,13 @@ async fn receive_updates<H: Subscriber>(
         let (update, rows) = response?;
         buffered = stream.buffered();
         let request = update.request;
-        let has_leader = update.stamp.age < OUTDATED_AFTER;
+        age = update.stamp.age;
         let token_unknown = update.content == Content::UnknownToken;
-        if has_leader
+        if age < OUTDATED_AFTER
             && let Content::Status { node, leader } = &update.content
             && let Some(state) = host.state()
         {
-            state.servers().responded(server, *leader);
+            state.servers().responded(server, *leader, host.now());
             let registration = Registration { stamp: update.stamp, node: *node };
             cache.publish_heartbeat(Heartbeat { server, requested: Instant(request), registration });
         }
@@ -197,17 +224,11 @@ async fn receive_updates<H: Subscriber>(
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE_MAX;
         }
-        let lifetime = if has_leader { full_lifetime } else { LIFETIME_WITHOUT_LEADER };
-        if token_unknown
-            || cache.lock().has_many_abandoned_watches()
-            || (had_leader && !has_leader)
-            || host.now().since(started) > lifetime
-        {
+        if token_unknown || cache.lock().has_many_abandoned_watches() || host.now().since(started) > lifetime {
             break;
         }
-        had_leader = has_leader;
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Calls `save` regularly, which writes the cache to the disk.

@@ -6,6 +6,7 @@ use crate::os::service_manager;
 use crate::probe::Prober;
 use crate::storage::peers::Peers;
 use crate::tls::Tls;
+use lictor_api::admission;
 use lictor_api::ca::intermediate;
 use lictor_api::dispatch::leaves;
 use lictor_api::tasks::{
@@ -77,6 +78,7 @@ pub(super) fn spawn(
                 })
             }
             Task::Verdicts => tasks.spawn(async move { verdicts::run(&*host, &host.state).await }),
+            Task::Admission => tasks.spawn(async move { admission::run(&*host, host.state.admission()).await }),
             Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
             Task::Protection => tasks.spawn(async move { protection::run(&*host).await }),
             Task::RemoteViews => tasks.spawn(async move { refresh::remote_views(&*host, host.state.cache()).await }),

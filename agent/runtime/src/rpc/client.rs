@@ -27,6 +27,7 @@ use lictor_api::rpc::{
 };
 use lictor_api::state::State;
 use lictor_api::state::federation::SILENCE_MAX;
+use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::Store;
 use lictor_consensus::EngineId;
@@ -34,6 +35,7 @@ use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -148,15 +150,34 @@ impl Client {
         self.connect_local(to, Class::Short).await
     }
 
+    /// Connects to a server of this datacenter. A client agent fails at once during the backoff after a failure.
     pub(super) async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
+        let known = self.state.get().filter(|_| self.engine().is_none()).map(|state| state.servers());
+        let Some(known) = known else { return self.greet(to, class).await };
+        if !known.may_connect(to, clock::now()) {
+            return Err(Failed::NotSent);
+        }
+        let connection = self.greet(to, class).await;
+        let now = clock::now();
+        match connection {
+            Err(Failed::NotSent | Failed::Lost) => known.connect_failed(to, now, &mut Rng::new(now.0)),
+            Ok(_) | Err(Failed::Refused(_)) => known.connected(to),
+        }
+        connection
+    }
+
+    async fn greet(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
         let mut sender = self.open(class, self.tls.connect_from(self.source, to, false)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage = self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lineage());
         if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
             hello.headers_mut().insert(rpc::LINEAGE, lineage);
         }
-        let response_body = first_request(&mut sender, hello, CONNECT_TIMEOUT).await;
-        let response_body = response_body.inspect_err(|_why| self.hello_failed.notify_one())?;
+        let response = tokio::time::timeout(CONNECT_TIMEOUT, sender.send_request(hello)).await;
+        // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
+        let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
+        let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
+        let response_body = first_response(response).await.inspect_err(|_why| self.hello_failed.notify_one())?;
         Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: None })
     }
 
@@ -297,14 +318,15 @@ impl Client {
                 None => full(body()),
             };
             let response = post(&mut sender, path, body).await.map_err(|error| failure(&error))?;
+            let known = self.state.get().filter(|_| !class.is_remote()).map(|state| state.servers());
+            if let Some((known, ms)) = known.zip(header(&response, rpc::RETRY_AFTER)) {
+                known.set_retry_after(Duration::from_millis(ms), clock::now());
+            }
             if response.status() != StatusCode::OK {
                 return Err(refusal(response).await);
             }
-            let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
-            if let Some(state) = self.state.get()
-                && !class.is_remote()
-            {
-                state.servers().responded(to, leader);
+            if let Some(known) = known {
+                known.responded(to, header(&response, rpc::LEADER), clock::now());
             }
             receive(response.into_body()).await
         };
@@ -425,14 +447,21 @@ fn failure(error: &hyper::Error) -> Failed {
     if error.is_canceled() || cause.is_some_and(is_unread) { Failed::NotSent } else { Failed::Lost }
 }
 
+fn header<T: FromStr>(response: &Response<Incoming>, name: &str) -> Option<T> {
+    response.headers().get(name)?.to_str().ok()?.parse().ok()
+}
+
 pub(super) fn class_of(path: &str) -> Class {
     if wan::is_remote(path) { Class::Remote } else { Class::Short }
 }
 
 /// The response to the first request on a connection.
 async fn first_request(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
-    let result = tokio::time::timeout(timeout, sender.send_request(request)).await;
-    let Ok(Ok(response)) = result else { return Err(Failed::NotSent) };
+    first_response(tokio::time::timeout(timeout, sender.send_request(request)).await.or(Err(Failed::NotSent))?).await
+}
+
+async fn first_response(response: hyper::Result<Response<Incoming>>) -> Result<Bytes, Failed> {
+    let response = response.or(Err(Failed::NotSent))?;
     if response.status() != StatusCode::OK {
         return Err(refusal(response).await);
     }

@@ -1,6 +1,6 @@
 //! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
 //!
-//! Every metric is named in `METRICS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
+//! Every metric is named in `METRICS`, `QUEUE_METRICS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
 
 use super::clients::Clients;
 use super::cluster;
@@ -12,6 +12,7 @@ use lictor_api::http::autopilot::HealthSummary;
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
+use lictor_api::state::admission::{Class, ClassSamples};
 use lictor_base::metrics::{Counts, Report, Row, Sample};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -155,8 +156,19 @@ const QUERIES: [(&str, &str); 4] = [
     ("/v1/health/connect/{service}", "health.connect.query"),
 ];
 
-/// All samples: first those of routes, then those of events.
+/// The metrics of a server's queues, each for every class, in the order of `ClassSamples::into_array`.
+const QUEUE_METRICS: [(Kind, &str); 3] = [
+    (Kind::Timer, "lictor.queue.delay"),
+    (Kind::Counter, "lictor.queue.refused"),
+    (Kind::Counter, "lictor.queue.abandoned"),
+];
+
+/// All samples: first those of routes, then those of events, then those of the queues.
 type Samples = Vec<Sample>;
+
+fn no_samples() -> Samples {
+    vec![Sample::default(); ROUTES.len() + METRICS.len() + Class::ALL.len() * QUEUE_METRICS.len()]
+}
 
 #[derive(Debug, Default)]
 struct Intervals {
@@ -194,7 +206,6 @@ pub struct Meter {
 impl Default for Meter {
     fn default() -> Self {
         let count = ROUTES.len() + METRICS.len();
-        let none = || vec![Sample::default(); count];
         Self {
             recorders: (0..count).map(|_| Recorder::default()).collect(),
             histograms: Default::default(),
@@ -204,9 +215,9 @@ impl Default for Meter {
             clients: Clients::default(),
             intervals: Mutex::new(Intervals {
                 begun_ms: clock::unix_ms(),
-                current: none(),
-                total: none(),
-                unsent: none(),
+                current: no_samples(),
+                total: no_samples(),
+                unsent: no_samples(),
                 ..Intervals::default()
             }),
             cluster: cluster::Gauges::default(),
@@ -282,8 +293,9 @@ impl Meter {
 
     /// Moves what the recorders hold into the current interval and the total.
     fn collect(&self, intervals: &mut Intervals) {
-        for (position, recorder) in self.recorders.iter().enumerate() {
-            let sample = recorder.take();
+        let queues = self.state.get().map(|state| state.admission().take_samples()).unwrap_or_default();
+        let queues = queues.into_iter().flat_map(ClassSamples::into_array);
+        for (position, sample) in self.recorders.iter().map(Recorder::take).chain(queues).enumerate() {
             intervals.current[position].merge(&sample);
             intervals.total[position].merge(&sample);
             intervals.unsent[position].merge(&sample);
@@ -304,7 +316,7 @@ impl Meter {
         let counts = self.counts();
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
-        let window = std::mem::replace(&mut intervals.current, vec![Sample::default(); self.recorders.len()]);
+        let window = std::mem::replace(&mut intervals.current, no_samples());
         let before = std::mem::replace(&mut intervals.counts, counts);
         let begun_ms = std::mem::replace(&mut intervals.begun_ms, now_ms);
         intervals.last = Some((begun_ms, window, since(counts, before)));
@@ -333,7 +345,7 @@ impl Meter {
         let counts = self.counts();
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
-        let window = std::mem::replace(&mut intervals.unsent, vec![Sample::default(); self.recorders.len()]);
+        let window = std::mem::replace(&mut intervals.unsent, no_samples());
         let before = std::mem::replace(&mut intervals.sent, counts);
         drop(intervals);
         Report { gauges: self.gauges(context), ..rows(0, &window, since(counts, before)) }
@@ -490,6 +502,12 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     for ((_, kind, name), sample) in METRICS.iter().zip(events) {
         let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
         rows.push(Row::new(name, *sample));
+    }
+    for (class, queue) in Class::ALL.iter().zip(events[METRICS.len()..].chunks(QUEUE_METRICS.len())) {
+        for ((kind, name), sample) in QUEUE_METRICS.iter().zip(queue) {
+            let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
+            rows.push(Row::new(name, *sample).with("class", class.name()));
+        }
     }
     Report { begun_ms, counters, samples, ..Report::default() }
 }

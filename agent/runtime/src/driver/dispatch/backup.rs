@@ -144,7 +144,7 @@ impl Dispatcher {
             Err(reason) => return Attempt::Unserved(reason),
         };
         let request = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
-        let response = try_each(servers, Operation::Read, |server| self.save_at(server, request, token));
+        let response = try_each(self, servers, Operation::Read, |server| self.save_at(server, request, token));
         response.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
     }
 

@@ -130,6 +130,10 @@ impl Host for Dispatcher {
         let _ = tokio::time::timeout(span, leadership.wait_for(|changes| *changes != seen)).await;
     }
 
+    async fn yield_now(&self) {
+        tokio::task::yield_now().await;
+    }
+
     async fn write(&self, command: Command, deadline: Instant) -> Answer {
         self.handle.write(command, deadline).await
     }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use lictor_api::call::subscription::{Subscription, Watch};
 use lictor_api::call::{Call, Reply};
+use lictor_api::forward::retry_delay;
 use lictor_api::host::Host as _;
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
@@ -114,7 +115,7 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
             }
             Err(error) => {
                 permit.send(WatchUpdate::Unavailable(format!("{}: {error}", watch.name)));
-                let delay = backoff.delay(&mut dispatcher.rng());
+                let delay = retry_delay(&*dispatcher, backoff.delay(&mut dispatcher.rng()));
                 tokio::time::sleep(delay).await;
                 continue;
             }

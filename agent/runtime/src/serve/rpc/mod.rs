@@ -2,8 +2,10 @@
 
 mod batch;
 mod follow;
+mod slots;
 mod subscription;
 
+use self::slots::{Slot, Slots};
 use crate::body::channel::ChannelBody;
 use crate::body::slices::SlicedBody;
 use crate::body::{BodyError, FrameReader, frame, whole};
@@ -26,14 +28,17 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::admission;
+use lictor_api::cache::views::Format;
 use lictor_api::port::enrol::{self, EnrolmentError};
 use lictor_api::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_api::rpc::views::Content;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
-    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, Saved,
-    Signature,
+    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths,
+    RETRY_AFTER, Saved, Signature,
 };
+use lictor_api::state::admission::Class;
 use lictor_catalog::store::Restore;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope};
@@ -51,8 +56,6 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-/// Maximum number of connections; further ones wait in the kernel's queue.
-const CONNECTIONS_MAX: usize = 16_384;
 /// Maximum number of concurrent calls on one connection. HTTP/2 itself refuses further ones, which then surely had no
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
@@ -61,6 +64,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+const RESERVE_GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
 const UNVERIFIED_STREAMS_MAX: u32 = 2;
 /// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
@@ -84,33 +88,36 @@ pub(super) struct Connection {
     /// A clone of the socket, to set its options if the greeting shows that the caller is of another datacenter.
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
+    slot: Slot,
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     let mut stopping = dispatcher.handle.stopping.subscribe();
     loop {
-        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
-        let (stream, _) = tokio::select! {
-            client = listener::next_client(|| listener.accept()) => client,
+        let (stream, from) = tokio::select! {
+            accepted = listener::next(|| listener.accept()) => accepted,
             _ = stopping.changed() => return,
         };
+        let Some(slot) = slots.acquire(&stream, from.ip(), &dispatcher.handle) else { continue };
         let stopping = stopping.clone();
         dispatcher.handle.meter.count(Metric::RpcAccept, 1);
         let dispatcher = Arc::clone(&dispatcher);
         let tls = Arc::clone(&tls);
         let bytes = Arc::clone(&bytes);
         task::spawn(async move {
-            connection(stream, dispatcher, &tls, bytes, stopping).await;
-            drop(slot);
+            if slot.is_from_server || admission::handshake(&*dispatcher, from.ip()).await.is_ok() {
+                connection(stream, slot, dispatcher, &tls, bytes, stopping).await;
+            }
         });
     }
 }
 
 async fn connection(
     stream: TcpStream,
+    slot: Slot,
     dispatcher: Arc<Dispatcher>,
     tls: &Tls,
     bytes: Arc<Semaphore>,
@@ -118,7 +125,9 @@ async fn connection(
 ) {
     let _ = stream.set_nodelay(true);
     let socket = ArcSwapOption::<Socket>::from_pointee(SockRef::from(&stream).try_clone().ok());
-    let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
+    // Connections that do not greet must not occupy the reserve for long.
+    let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
+    let Some((stream, session)) = tls.admit_session(stream, greeting_timeout).await else { return };
     let caller = PeerConnection::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
@@ -128,7 +137,7 @@ async fn connection(
     }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let connection =
-        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default() });
+        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default(), slot });
     let Connection { caller, session, .. } = &*connection;
     let service = service_fn({
         let connection = Arc::clone(&connection);
@@ -136,7 +145,11 @@ async fn connection(
             let connection = Arc::clone(&connection);
             // Boxed, since hyper and tokio would each copy it several times.
             Box::pin(async move {
-                Ok::<_, Infallible>(route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason)))
+                let mut response = route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason));
+                if let Some(delay) = connection.dispatcher.state.admission().retry_after(clock::now()) {
+                    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(delay.as_millis() as u64));
+                }
+                Ok::<_, Infallible>(response)
             })
         }
     });
@@ -163,7 +176,7 @@ async fn connection(
         let _ = serving.await;
     });
     tokio::select! {
-        () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), GREETING_TIMEOUT) => {}
+        () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), greeting_timeout) => {}
         () = session.ended(tls) => {}
         () = connection.revoked() => {}
     }
@@ -203,6 +216,7 @@ impl Connection {
 
     async fn unary(&self, request: Unary, body: Incoming) -> Result<Message, PortError> {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
+            sleep(admission::REFUSAL_DELAY).await;
             return request.busy().map(Message::from);
         };
         self.serve(request, body).await
@@ -256,10 +270,13 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         }
         Endpoint::Hello => {
             connection.socket.store(None);
-            let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
+            let hello = connection.message(body, MESSAGE_MAX).await?;
+            connection.slot.admit(&caller.peer, &hello, &dispatcher.handle)?;
+            let greeted = caller.greet(&dispatcher.client.hello(), hello);
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
+        Endpoint::RemoteHello if connection.slot.is_reserved => return Err(Unserved::Busy.into()),
         Endpoint::RemoteHello => {
             if let Some(socket) = connection.socket.swap(None) {
                 pacing::limit_unsent(&socket);
@@ -287,10 +304,17 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             connection.with_leader(Either::Left(SlicedBody(parts)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
-        Endpoint::Follow => streamed(follow::serve(body, dispatcher).await?),
-        Endpoint::Subscribe { format, status } => {
+        Endpoint::Follow => {
+            admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
+            streamed(follow::serve(body, dispatcher).await?)
+        }
+        Endpoint::Subscribe(format) => {
+            admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
             let connection = Arc::clone(connection);
-            let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
+            // Only in the newest format do heartbeats name the leader and the peer's registration.
+            let has_status = format == Format::Deltas;
+            let heartbeat =
+                move |view: &_| if has_status { connection.caller.status(view) } else { Content::Unchanged };
             streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
         }
         Endpoint::Save { token } => save(body, token, connection).await?,

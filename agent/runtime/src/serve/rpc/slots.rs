@@ -1,0 +1,75 @@
+//! Limits the connections to the server port, and keeps a reserve by which servers can always reach each other.
+//!
+//! The reserve is used once client agents have taken all other slots, or clients all other open files. An address only
+//! suggests that a connection is a server's, so it must then greet as one.
+
+use crate::handle::Handle;
+use crate::os::open_files;
+use lictor_api::port::Peer;
+use lictor_api::rpc::Hello;
+use lictor_core::server::tags::ServerTags;
+use lictor_core::unserved::Unserved;
+use lictor_gossip::Member;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Maximum number of connections of any kind.
+const SHARED_MAX: usize = 16_384;
+/// The reserve for the addresses of servers.
+const SERVERS_MAX: usize = 64;
+/// The reserve for other addresses, from which a server may connect through NAT or another interface.
+const OTHERS_MAX: usize = 16;
+
+pub(super) struct Slots {
+    shared: Arc<Semaphore>,
+    servers: Arc<Semaphore>,
+    others: Arc<Semaphore>,
+    /// The last list of members, and the addresses of the servers in it.
+    members: Arc<[Member]>,
+    server_addresses: Vec<IpAddr>,
+}
+
+/// The place of one connection.
+pub(super) struct Slot {
+    /// Whether it comes from the address of a server.
+    pub(super) is_from_server: bool,
+    pub(super) is_reserved: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Default for Slots {
+    fn default() -> Self {
+        let [shared, servers, others] = [SHARED_MAX, SERVERS_MAX, OTHERS_MAX].map(|max| Arc::new(Semaphore::new(max)));
+        Self { shared, servers, others, members: Arc::default(), server_addresses: Vec::new() }
+    }
+}
+
+impl Slots {
+    /// `None` if the connection must be closed.
+    pub(super) fn acquire(&mut self, stream: &TcpStream, from: IpAddr, handle: &Handle) -> Option<Slot> {
+        let members = &handle.local.load().members;
+        if !Arc::ptr_eq(&self.members, members) {
+            self.server_addresses = members.iter().filter_map(ServerTags::of).map(|tags| tags.rpc.ip()).collect();
+            self.members = Arc::clone(members);
+        }
+        let is_from_server = self.server_addresses.contains(&from.to_canonical());
+        let take = |slots: &Arc<Semaphore>| Arc::clone(slots).try_acquire_owned().ok();
+        let shared = if open_files::is_reserved(stream) { None } else { take(&self.shared) };
+        let is_reserved = shared.is_none();
+        let permit = shared.or_else(|| take(if is_from_server { &self.servers } else { &self.others }))?;
+        Some(Slot { is_from_server, is_reserved, _permit: permit })
+    }
+}
+
+impl Slot {
+    /// Refuses the greeting of a client agent in the reserve.
+    pub(super) fn admit(&self, peer: &Peer, hello: &Hello, handle: &Handle) -> Result<(), Unserved> {
+        // A new server names no cluster yet.
+        let is_listed =
+            || handle.local.load().members.iter().any(|member| member.id == hello.node && member.is_server());
+        let is_server = || *peer == Peer::Server && (hello.cluster.is_some() || is_listed());
+        if self.is_reserved && !is_server() { Err(Unserved::Busy) } else { Ok(()) }
+    }
+}
