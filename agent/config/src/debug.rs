@@ -160,6 +160,7 @@ pub(crate) const AS_WRITTEN: &[(&str, &str)] = &[
     ("HTTPUseCache", "http_config.use_cache"),
     ("Logging.EnableSyslog", "enable_syslog"),
     ("Logging.SyslogFacility", "syslog_facility"),
+    ("MassFailureBrake", "mass_failure_brake"),
     ("PeeringEnabled", "peering.enabled"),
     ("PrimaryGatewaysInterval", "primary_gateways_interval"),
     ("RPCClientTimeout", "limits.rpc_client_timeout"),

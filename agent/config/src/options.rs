@@ -23,6 +23,7 @@ pub struct Options {
     gossip_plaintext: Plaintext,
     discovery_max_stale: Duration,
     use_cache: bool,
+    mass_failure_brake: bool,
     monitor: MonitorConfig,
     wan: WanConfig,
     mesh: MeshBootstrap,
@@ -70,6 +71,7 @@ impl Options {
             },
             discovery_max_stale: max_stale.unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
+            mass_failure_brake: flag("mass_failure_brake", true),
         }
     }
 
@@ -119,6 +121,11 @@ impl Options {
     /// Whether `?cached` has an effect.
     pub const fn use_cache(&self) -> bool {
         self.use_cache
+    }
+
+    /// Whether a leader looks for other evidence when many agents fail in gossip at once.
+    pub const fn mass_failure_brake(&self) -> bool {
+        self.mass_failure_brake
     }
 
     /// Zero if default reads go to the leader.

@@ -1,6 +1,7 @@
 //! The requests that the agent executes itself, rather than the catalog.
 
 use crate::upgrade::UpgradeOrder;
+use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
 use lictor_gossip::{EventRequest, KeyringOperation};
@@ -66,4 +67,10 @@ pub enum AgentAction {
     Protect(Vec<lictor_catalog::model::ServiceId>),
     /// On a server: shows, holds or finishes an upgrade.
     Upgrade(UpgradeOrder),
+    /// On a server: when agents have last talked to any server, by node ID. The first report switches the brake on mass
+    /// failures on, and a leader then needs one every second.
+    ReportContacts {
+        collected_at: Instant,
+        contacts: Vec<(Uuid, Instant)>,
+    },
 }

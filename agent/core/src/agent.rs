@@ -269,6 +269,10 @@ impl Agent {
                 self.registry.protect(&services);
                 effects.push(done);
             }
+            AgentAction::ReportContacts { collected_at, contacts } => {
+                let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
+                effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
+            }
             AgentAction::Resync => {
                 self.registry.resync(now);
                 effects.push(done);
@@ -395,6 +399,7 @@ impl Agent {
     fn update_conditions(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
+        found.extend(self.role.as_ref().and_then(Role::brake_condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
         found.extend(self.registry.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));

@@ -216,6 +216,8 @@ pub enum Answer {
     /// A write was proposed, but this server cannot store it. Its outcome is unknown.
     DiskFailed,
     Upgrade(Box<UpgradeStatus>),
+    /// The agents that gossip has lost in a mass failure, by node ID.
+    Doubted(Vec<Uuid>),
 }
 
 /// A member's response to a keyring operation.

@@ -157,7 +157,7 @@ impl World {
                         &*host,
                         &token,
                         views::Format::Deltas,
-                        |view| caller.status(view),
+                        |view| caller.status(&*host, view),
                         pipes.accept(&host, client),
                     )
                     .await;

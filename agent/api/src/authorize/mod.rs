@@ -303,6 +303,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::SetToken { .. }
         | AgentAction::Resync
         | AgentAction::Protect(_)
+        | AgentAction::ReportContacts { .. }
         | AgentAction::AnnounceConditions(_)
         | AgentAction::EndSearch
         | AgentAction::Turn => Ok(()),

@@ -14,8 +14,12 @@ use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
 use lictor_gossip::Lineage;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+/// Minimum time between two contacts that are recorded for a connection.
+const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +45,8 @@ pub struct PeerConnection {
     /// Its datacenter, if it has greeted as a server of another one.
     remote: OnceLock<String>,
     pub(super) subscribed: AtomicBool,
+    /// The `Instant` from which the next contact is recorded.
+    next_contact: AtomicU64,
     /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
     node_token: Mutex<String>,
 }
@@ -54,6 +60,7 @@ impl PeerConnection {
             lineage: OnceLock::new(),
             remote: OnceLock::new(),
             subscribed: AtomicBool::new(false),
+            next_contact: AtomicU64::new(0),
             node_token: Mutex::new(String::new()),
         }
     }
@@ -129,8 +136,23 @@ impl PeerConnection {
         Ok(())
     }
 
+    /// Records that the caller is alive, if its greeting has the name and the ID of a node. The greeting was checked
+    /// against the certificate.
+    pub(super) fn note_contact<H: Host>(&self, host: &H) {
+        let (Some(hello), Some(state)) = (self.hello(), host.state()) else { return };
+        let now = host.now();
+        if now.0 < self.next_contact.load(Ordering::Relaxed) {
+            return;
+        }
+        self.next_contact.store((now + CONTACT_INTERVAL).0, Ordering::Relaxed);
+        if host.view().store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node)) {
+            state.contacts.note(hello.node, now);
+        }
+    }
+
     /// The response to the peer's heartbeat.
-    pub fn status(&self, view: &View) -> Content {
+    pub fn status<H: Host>(&self, host: &H, view: &View) -> Content {
+        self.note_contact(host);
         let node = self.node(&view.store).and_then(|name| view.store.node(name));
         Content::Status {
             node: node.map(|node| node.create_index),

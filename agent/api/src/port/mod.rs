@@ -92,6 +92,8 @@ pub enum Unary {
     Echo,
     Monitor,
     Protected,
+    /// When some agents have last talked to this server.
+    Contacts,
     /// From another datacenter.
     Remote {
         age: bool,
@@ -131,6 +133,7 @@ impl Endpoint {
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
+            rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe { format: Format::Deltas, status: true },
             LEGACY_SUBSCRIBE => Self::Subscribe { format: Format::LegacyDeltas, status: false },
@@ -157,6 +160,7 @@ impl Unary {
         match self {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor => rpc::monitor::REPORT_MAX,
+            Self::Contacts => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
         }
     }
@@ -226,7 +230,11 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
             return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
         }
         _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),
-        Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
+        Endpoint::Letters
+        | Endpoint::State
+        | Endpoint::Bootstrap
+        | Endpoint::Replica
+        | Endpoint::Unary(Unary::Contacts) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
@@ -241,6 +249,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::Save { .. } => {
             connection.check_cluster(host)?;
             connection.check_revocation(host)?;
+            connection.note_contact(host);
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
@@ -293,6 +302,10 @@ pub async fn serve<H: ClusterMember>(
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Echo => body,
+        Unary::Contacts => {
+            let nodes: Vec<_> = decode_request(&body)?;
+            rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))
+        }
         Unary::Monitor => {
             rpc::encode(&monitors::receive(host, connection.node(&host.view().store), decode_request(&body)?))
         }

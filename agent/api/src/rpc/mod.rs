@@ -27,6 +27,7 @@
 //! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
 //! | `/bootstrap` | one bootstrap message | 200 |
 //! | `/replica` | a `ReplicaReport` | 200 |
+//! | `/contacts` | node IDs | those that have talked to this server lately, each with the time since then |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
@@ -39,6 +40,7 @@
 
 mod answered;
 mod bounded;
+pub(crate) mod leader;
 pub(crate) mod monitor;
 pub mod status;
 pub mod views;
@@ -171,7 +173,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED];
+        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED, leader::CONTACTS];
         let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &others].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod bridge;
 pub mod cache;
+mod contacts;
 mod date;
 pub mod federation;
 pub(crate) mod leaves;
@@ -33,6 +34,7 @@ pub struct State {
     pub(crate) vault: Option<Vault>,
     bridge: Option<bridge::BridgeState>,
     pub(crate) leaves: LeafCache,
+    pub(crate) contacts: contacts::Contacts,
     pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
     /// Whether a server has reported a leader since the start.
@@ -63,6 +65,7 @@ impl State {
             has_seen_leader: AtomicBool::new(false),
             is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
+            contacts: contacts::Contacts::default(),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
             options,

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod ca;
 pub mod conditions;
+pub mod contacts;
 mod date;
 pub mod dependencies;
 pub mod enrol;
@@ -69,6 +70,8 @@ pub enum Task {
     Protection,
     /// Runs the bridge to Consul, which `lictor-migrate` has.
     Bridge,
+    /// Shows the leader which agents still talk to a server after a mass failure in gossip.
+    Contacts,
 }
 
 impl Task {
@@ -95,6 +98,7 @@ impl Task {
             (Self::Verdicts, config.server),
             (Self::Protection, true),
             (Self::Bridge, config.server),
+            (Self::Contacts, true),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

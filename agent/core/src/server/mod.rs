@@ -4,6 +4,7 @@
 //! [`reconcile`], [`reports`] and [`voters`] only compute what should be written, given the members and the store; [`role`]
 //! writes it.
 
+mod brake;
 mod claims;
 mod deferred;
 mod disk;

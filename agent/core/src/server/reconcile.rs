@@ -8,7 +8,10 @@
 //! Unlike Consul, a node that gossip does not know is not removed at once: after all servers were restarted together,
 //! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
 //! be reaped. One that this server has seen gossip forget is removed at once.
+//!
+//! After a mass failure, `brake` decides which of the failed and unknown agents turn critical.
 
+use super::brake::{Brake, Verdict};
 use super::tags::ServerTags;
 use super::trust::GossipTrust;
 use lictor_base::time::Instant;
@@ -25,6 +28,8 @@ const ALIVE_OUTPUT: &str = "Agent alive and reachable";
 const FAILED_OUTPUT: &str = "Agent not live or unreachable";
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
+/// How long a node may be unknown to gossip before the brake counts it, which needs time to collect its contacts.
+const UNKNOWN_DOUBT: Duration = Duration::from_secs(50);
 /// How long a node must be unknown to gossip before the recorded time of its failure applies.
 const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of members in one slice; each needs one write at most.
@@ -39,6 +44,7 @@ const SERVERS_SERVICE: &str = "consul";
 #[derive(Debug, Default)]
 pub struct Reconciler {
     pub(super) trust: GossipTrust,
+    pub(super) brake: Brake,
     /// The last pass found a live member that has yet to register its node.
     pub(super) awaits_registration: bool,
     /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
@@ -128,10 +134,18 @@ impl Reconciler {
     pub(super) fn restart(&mut self) {
         *self = Self {
             trust: self.trust,
+            brake: std::mem::take(&mut self.brake),
             removed: std::mem::take(&mut self.removed),
             reaped: std::mem::take(&mut self.reaped),
             ..Self::default()
         };
+    }
+
+    /// Returns whether the brake has changed a verdict.
+    pub(super) fn update_brake(&mut self, now: Instant, unix_ms: u64, members: &[Member], store: &Store) -> bool {
+        let overdue = self.unknown_since.iter().filter(|(_, since)| now.since(**since) >= UNKNOWN_DOUBT);
+        let unknown: Vec<Uuid> = overdue.filter_map(|(name, _)| store.node(name)?.id).collect();
+        self.brake.update(now, unix_ms, members, &unknown, store)
     }
 
     /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
@@ -142,7 +156,11 @@ impl Reconciler {
         match member.status {
             MemberStatus::Left if member.id == me => None,
             MemberStatus::Left if trusted || has_address_of(node, member) => Some(self.remove(node)),
-            _ => failure_write(store, &node.name),
+            _ => match self.brake.verdict(member.id) {
+                Verdict::Failed => failure_write(store, &node.name),
+                Verdict::Undecided => None,
+                Verdict::Alive => recovery_write(store, &node.name),
+            },
         }
     }
 
@@ -230,6 +248,11 @@ impl Reconciler {
             let Some(health) = serf_health(store, &node.name) else { continue };
             let since = self.unknown_since.get(&node.name).copied().unwrap_or(now);
             unknown_since.insert(node.name.clone(), since);
+            let verdict = node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id));
+            if verdict != Verdict::Failed {
+                commands.extend(recovery_write(store, &node.name).filter(|_| verdict == Verdict::Alive));
+                continue;
+            }
             let (due, is_critical) = match health {
                 Status::Critical => (self.removal_time(now, node, store, since, reap_after), true),
                 _ => (since + UNKNOWN_GRACE.min(reap_after), false),
@@ -264,6 +287,11 @@ fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
 /// Turns an agent's node critical, unless it is already.
 fn failure_write(store: &Store, node: &NodeName) -> Option<Command> {
     (serf_health(store, node) != Some(Status::Critical)).then(|| health_write(node, Status::Critical))
+}
+
+/// Turns an agent's node passing, if it is critical.
+fn recovery_write(store: &Store, node: &NodeName) -> Option<Command> {
+    (serf_health(store, node) == Some(Status::Critical)).then(|| health_write(node, Status::Passing))
 }
 
 /// As a transaction, which does not bring back a node that was deregistered meanwhile.

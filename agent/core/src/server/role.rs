@@ -357,15 +357,17 @@ impl Role {
             let delay = if self.reconciler.awaits_registration { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
-        if settled && !self.was_settled {
+        let was_settled = std::mem::replace(&mut self.was_settled, settled);
+        if settled && !was_settled {
             self.next_pass = now;
             self.reconciler.restart();
+            self.reconciler.brake.restart(&self.members, replica.store());
+            self.update_brake(now);
             self.reports = Reports::default();
             self.electorate = VoterPlanner::new(self.config.me, self.config.reap_after);
             self.last_proposed = Index(0);
             self.last_expiry = Index(0);
         }
-        self.was_settled = settled;
         if settled && now >= self.next_pass {
             self.run_leader_pass(now);
             if let Some(replica) = &mut self.replica {

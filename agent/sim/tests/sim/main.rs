@@ -1,6 +1,7 @@
 //! Simulated clusters: simulation runs, in which every invariant is checked, and defined situations. A failed test
 //! prints the command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 
+mod brake;
 mod bugs;
 mod cluster;
 mod conditions;

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 35] = [
+const TABLE: [(&str, &str); 36] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -52,6 +52,7 @@ const TABLE: [(&str, &str); 35] = [
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
     ("/replica", "-----Y-"),
+    ("/contacts", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/relay/part", "--ooooY"),
@@ -126,7 +127,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let served = match (status, path) {
         (403, _) => return '-',
         // The empty message has reached its decoder.
-        (400, "/letters" | "/state" | "/bootstrap" | "/replica") => true,
+        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts") => true,
         (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),

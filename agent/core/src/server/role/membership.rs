@@ -7,7 +7,9 @@ use crate::server::replica::Peer;
 use crate::server::tags::ServerTags;
 use crate::server::trust::GossipTrust;
 use lictor_base::time::Instant;
+use lictor_catalog::model::Condition;
 use lictor_gossip::{Member, MemberStatus};
+use uuid::Uuid;
 
 impl Role {
     /// Takes the new list of members.
@@ -24,11 +26,36 @@ impl Role {
             self.reconciler.note_reaped(&self.members, &members, replica.store());
         }
         self.members = members;
+        self.update_brake(now);
         self.reconciler.look_again();
         self.next_pass = now;
         self.next_poll = now;
         self.update_peers();
         self.watch_upgrade(now);
+    }
+
+    /// Takes the last contacts of agents with any server, and returns the agents whose contacts are needed next.
+    pub(crate) fn report_contacts(
+        &mut self,
+        collected_at: Instant,
+        contacts: &[(Uuid, Instant)],
+        now: Instant,
+    ) -> Vec<Uuid> {
+        self.reconciler.brake.add_contacts(collected_at, contacts);
+        self.update_brake(now);
+        if self.was_settled { self.reconciler.brake.doubted() } else { Vec::new() }
+    }
+
+    pub(super) fn update_brake(&mut self, now: Instant) {
+        let Some(replica) = self.replica.as_ref().filter(|_| self.was_settled) else { return };
+        let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
+        if self.reconciler.update_brake(now, unix_ms, &self.members, replica.store()) {
+            self.next_pass = now;
+        }
+    }
+
+    pub(crate) fn brake_condition(&self) -> Option<Condition> {
+        self.reconciler.brake.condition().filter(|_| self.was_settled)
     }
 
     /// Takes effect with the next list of members.

@@ -290,7 +290,9 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         Endpoint::Follow => streamed(follow::serve(body, dispatcher).await?),
         Endpoint::Subscribe { format, status } => {
             let connection = Arc::clone(connection);
-            let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
+            let heartbeat = move |view: &_| {
+                if status { connection.caller.status(&*connection.dispatcher, view) } else { Content::Unchanged }
+            };
             streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
         }
         Endpoint::Save { token } => save(body, token, connection).await?,

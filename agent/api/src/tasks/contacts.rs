@@ -1,0 +1,102 @@
+//! The evidence for the brake on mass failures: the leader collects when the agents that it doubts have last talked to
+//! any server, and an agent that has lost gossip talks often enough.
+
+use crate::call::AgentAction;
+use crate::forward;
+use crate::host::{Host, sleep};
+use crate::rpc::leader::CONTACTS;
+use crate::rpc::{self, ECHO};
+use crate::state::State;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use lictor_base::time::Instant;
+use lictor_catalog::model::ConditionKind;
+use lictor_core::effect::Answer;
+use std::time::Duration;
+use uuid::Uuid;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while the list of doubted agents changes.
+const SHORT_INTERVAL: Duration = Duration::from_millis(250);
+/// How often old contacts are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// How often an agent without gossip talks to a server.
+const CONTACT_INTERVAL: Duration = Duration::from_secs(4);
+/// Up to this many members, the polls for the agent's registration are as frequent.
+const POLLED_MEMBERS_MAX: usize = 2000;
+/// The local health score from which most of an agent's probes fail.
+const ISOLATED_SCORE: u32 = 4;
+
+pub async fn run<H: Host>(host: &H, state: &State) {
+    if host.facts().config.server { collect(host, state).await } else { keep_in_contact(host, state).await }
+}
+
+async fn collect<H: Host>(host: &H, state: &State) {
+    let is_enabled = state.options().mass_failure_brake();
+    let mut doubted = Vec::new();
+    let mut next_sweep = host.now();
+    loop {
+        let leadership = host.leadership();
+        let collected_at = host.now();
+        if collected_at >= next_sweep {
+            state.contacts.remove_expired(collected_at);
+            next_sweep = collected_at + SWEEP_INTERVAL;
+        }
+        let mut interval = if is_enabled && host.view().leading { INTERVAL } else { SWEEP_INTERVAL };
+        // A follower reports too, which switches its brake on before it leads.
+        if is_enabled {
+            let contacts = last_contacts(host, state, &doubted).await;
+            let action = AgentAction::ReportContacts { collected_at, contacts };
+            match host.act(action, host.now() + TIMEOUT).await {
+                Answer::Doubted(nodes) if nodes == doubted => {}
+                Answer::Doubted(nodes) => {
+                    doubted = nodes;
+                    interval = SHORT_INTERVAL;
+                }
+                _ => interval = INTERVAL,
+            }
+        }
+        host.pause((collected_at + interval).since(host.now()), leadership).await;
+    }
+}
+
+/// The contacts of these nodes with all servers that respond. A node may occur several times.
+async fn last_contacts<H: Host>(host: &H, state: &State, nodes: &[Uuid]) -> Vec<(Uuid, Instant)> {
+    if nodes.is_empty() {
+        return Vec::new();
+    }
+    let start = host.now();
+    let servers = host.view().servers.to_vec();
+    let mut ages = state.contacts.ages(nodes, start);
+    // A follower's contact is its response to the log.
+    ages.extend(servers.iter().filter_map(|server| Some((server.id, server.health?.last_contact?))));
+    let body = rpc::encode(&nodes);
+    let others = servers.iter().filter(|server| server.id != host.facts().node_id);
+    let requests: Vec<_> = others
+        .filter_map(|server| Some(host.request(server.address.parse().ok()?, CONTACTS, body.clone(), TIMEOUT)))
+        .collect();
+    for response in join_all(requests).await.into_iter().flatten().flatten() {
+        ages.extend(rpc::decode::<Vec<(Uuid, Duration)>>(&response).into_iter().flatten());
+    }
+    ages.into_iter().map(|(node, age)| (node, start - age)).collect()
+}
+
+async fn keep_in_contact<H: Host>(host: &H, state: &State) {
+    loop {
+        sleep(host, host.now().until_tick(CONTACT_INTERVAL)).await;
+        let is_quiet = host.local().members.len() > POLLED_MEMBERS_MAX && state.cache().lock().server.is_none();
+        if is_quiet
+            && lacks_gossip(host, state)
+            && let Some(&server) = forward::servers(host).first()
+        {
+            let _ = host.request(server, ECHO, Bytes::new(), TIMEOUT).await;
+        }
+    }
+}
+
+fn lacks_gossip<H: Host>(host: &H, state: &State) -> bool {
+    host.local().health_score >= ISOLATED_SCORE
+        || state.servers().uses_failed()
+        || state.conditions().active(host.now()).iter().any(|active| active.kind == ConditionKind::Unreachable)
+}

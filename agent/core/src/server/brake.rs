@@ -1,0 +1,186 @@
+//! The brake on mass failures. When many agents fail in gossip at once, the fault may be in gossip itself. The leader
+//! then marks only those that have also stopped talking to the servers.
+//!
+//! Time counts only as far as the servers' contacts have been collected, so that a missing report never passes for
+//! silence.
+
+use lictor_base::time::Instant;
+use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH};
+use lictor_catalog::{Status, Store};
+use lictor_gossip::{Member, MemberStatus};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// A mass failure has at least this many agents, and over one in [`FLEET_SHARE`], within [`WINDOW`].
+const FAILURES_MIN: usize = 5;
+const FLEET_SHARE: usize = 10;
+const WINDOW: Duration = Duration::from_secs(60);
+/// How long an agent has to show that it is alive. Collecting the contacts adds up to 2 s.
+const GRACE: Duration = Duration::from_secs(7);
+/// How long an agent that has shown it may be silent.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The same in a large cluster, where agents of earlier releases poll once in 2 ms for each member.
+const SILENCE_PER_MEMBER: Duration = Duration::from_micros(2200);
+/// After a longer time between two reports, the leader itself was paused.
+const REPORT_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// What the leader makes of an agent that gossip has lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Verdict {
+    #[default]
+    Failed,
+    Undecided,
+    Alive,
+}
+
+/// An agent that is suspect, dead or unknown in gossip.
+#[derive(Debug, Default)]
+struct Absence {
+    since: Instant,
+    /// `None` while it is only suspect.
+    failed_at: Option<Instant>,
+    /// Whether the brake applies to it. That lasts until gossip has it again.
+    is_doubted: bool,
+    grace_end: Instant,
+    /// Its last contact with a server after `since`.
+    contact: Option<Instant>,
+    verdict: Verdict,
+}
+
+/// Not replicated: a new leader counts the failures that the catalog does not show yet as new ones.
+#[derive(Debug, Default)]
+pub(super) struct Brake {
+    absences: BTreeMap<Uuid, Absence>,
+    /// The failures within [`WINDOW`], also of agents that have returned.
+    failures: BTreeMap<Uuid, Instant>,
+    /// When the last collection of contacts began. Without any, the brake is off.
+    collected_at: Option<Instant>,
+    /// The previous leader has reported that its brake holds.
+    is_inherited: bool,
+}
+
+impl Brake {
+    /// Begins a new term as the leader.
+    pub(super) fn restart(&mut self, members: &[Member], store: &Store) {
+        let servers = members.iter().filter(|member| member.is_server());
+        let mut conditions = servers.flat_map(|server| store.conditions_of(&server.name));
+        let is_inherited = conditions.any(|condition| condition.kind() == Some(ConditionKind::MassFailure));
+        *self = Self { collected_at: self.collected_at, is_inherited, ..Self::default() };
+    }
+
+    /// Takes the agents' last contacts with any server, as of `collected_at`.
+    pub(super) fn add_contacts(&mut self, collected_at: Instant, contacts: &[(Uuid, Instant)]) {
+        let previous = self.collected_at.replace(collected_at);
+        if previous.is_some_and(|previous| collected_at.since(previous) > REPORT_GAP_MAX) {
+            for absence in self.absences.values_mut().filter(|absence| absence.verdict != Verdict::Failed) {
+                absence.grace_end = collected_at + GRACE;
+            }
+        }
+        for &(id, contact) in contacts {
+            if let Some(absence) = self.absences.get_mut(&id).filter(|absence| contact > absence.since) {
+                absence.contact = absence.contact.max(Some(contact));
+            }
+        }
+    }
+
+    /// Takes the members of gossip, and the nodes that it has not known for almost too long. Returns whether a verdict
+    /// has changed.
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        unix_ms: u64,
+        members: &[Member],
+        unknown: &[Uuid],
+        store: &Store,
+    ) -> bool {
+        let Some(collected_at) = self.collected_at else { return false };
+        for id in unknown {
+            self.note_absence(*id, true, now, unix_ms, store);
+        }
+        for member in members {
+            match member.status {
+                MemberStatus::Alive | MemberStatus::Left => drop(self.absences.remove(&member.id)),
+                status => self.note_absence(member.id, status == MemberStatus::Dead, now, unix_ms, store),
+            }
+        }
+        let is_recent = |absence: &Absence| absence.failed_at.is_none_or(|at| now.since(at) < WINDOW);
+        self.absences
+            .retain(|id, absence| (absence.is_doubted || is_recent(absence)) && store.node_by_id(*id).is_some());
+        self.failures.retain(|_, at| now.since(*at) < WINDOW);
+
+        let is_mass_failure = std::mem::take(&mut self.is_inherited) || self.exceeds_threshold(members);
+        let doubts = is_mass_failure || self.holds();
+        let silence_max = SILENCE_MAX.max(SILENCE_PER_MEMBER * u32::try_from(members.len()).unwrap_or(u32::MAX));
+        let mut has_changed = false;
+        for absence in self.absences.values_mut() {
+            absence.is_doubted |= doubts;
+            // A single failure during an earlier mass failure has no grace.
+            if let Some(failed_at) = absence.failed_at.filter(|_| is_mass_failure) {
+                absence.grace_end = absence.grace_end.max(failed_at + GRACE);
+            }
+            let verdict = match absence.contact {
+                Some(contact) if collected_at < contact + silence_max => Verdict::Alive,
+                _ if collected_at < absence.grace_end => Verdict::Undecided,
+                _ => Verdict::Failed,
+            };
+            has_changed |= std::mem::replace(&mut absence.verdict, verdict) != verdict;
+        }
+        has_changed
+    }
+
+    fn note_absence(&mut self, id: Uuid, has_failed: bool, now: Instant, unix_ms: u64, store: &Store) {
+        if self.absences.get(&id).is_some_and(|absence| absence.failed_at.is_some()) {
+            return;
+        }
+        let Some(age) = failure_age(id, unix_ms, store).filter(|age| *age < WINDOW) else { return };
+        let absence = self.absences.entry(id).or_insert_with(|| Absence { since: now, ..Absence::default() });
+        if has_failed {
+            absence.failed_at = Some(now - age);
+            self.failures.insert(id, now - age);
+        }
+    }
+
+    /// Suspects count too, or the first agents of every mass failure would be marked.
+    fn exceeds_threshold(&self, members: &[Member]) -> bool {
+        let earlier = self.absences.iter().filter(|(id, _)| !self.failures.contains_key(id));
+        let suspects = earlier.filter(|(_, absence)| absence.failed_at.is_none()).count();
+        let failures = self.failures.len() + suspects;
+        let fleet = || {
+            let is_counted = |member: &&Member| {
+                member.is_live() || self.failures.contains_key(&member.id) || self.verdict(member.id) == Verdict::Alive
+            };
+            members.iter().filter(is_counted).count()
+        };
+        failures >= FAILURES_MIN && failures * FLEET_SHARE > fleet()
+    }
+
+    /// Whether an agent has failed in gossip, and is not marked for it.
+    fn holds(&self) -> bool {
+        self.absences.values().any(|absence| absence.failed_at.is_some() && absence.verdict != Verdict::Failed)
+    }
+
+    pub(super) fn verdict(&self, id: Uuid) -> Verdict {
+        self.absences.get(&id).map_or(Verdict::Failed, |absence| absence.verdict)
+    }
+
+    /// The agents whose contacts are needed.
+    pub(super) fn doubted(&self) -> Vec<Uuid> {
+        self.absences.iter().filter(|(_, absence)| absence.is_doubted).map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let detail = "over a tenth of the agents failed in gossip within a minute, so the leader does not mark those \
+                      that still reach a server; `lictor members` lists them as failed";
+        self.holds().then(|| Condition::new(ConditionKind::MassFailure, detail))
+    }
+}
+
+/// How long the catalog has shown a node as failed: zero if it does not, `None` without the node or the date.
+fn failure_age(id: Uuid, unix_ms: u64, store: &Store) -> Option<Duration> {
+    let node = store.node_by_id(id)?;
+    if store.check(&node.name, SERF_HEALTH).is_none_or(|check| check.status != Status::Critical) {
+        return Some(Duration::ZERO);
+    }
+    Some(Duration::from_millis(unix_ms.abs_diff(store.status_since_ms(&node.name, SERF_HEALTH)?)))
+}
