@@ -2,6 +2,7 @@
 
 use super::effects::EffectRunner;
 use crate::handle::Handle;
+use crate::handle::backlog::Backlog;
 use crate::os::clock;
 use crate::telemetry::meter::Metric;
 use lictor_core::agent::{Agent, TURN_INTERVAL_MAX};
@@ -16,23 +17,27 @@ const DRIFT_MAX_MS: u64 = 1000;
 
 /// Runs until the mailbox is closed.
 pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
-    let mut turn = Vec::new();
+    let mut backlog = Backlog::default();
     let mut effects = Vec::new();
     let mut is_open = true;
     let mut reported_ms_at_zero = clock::unix_ms_at_zero();
     while is_open {
         let timeout =
             agent.deadline().map_or(TURN_INTERVAL_MAX, |deadline| deadline.since(clock::now())).min(TURN_INTERVAL_MAX);
-        is_open = handle.mailbox.take(timeout, &mut turn);
+        is_open = handle.mailbox.fill(timeout, &mut backlog);
         let start = clock::now();
+        if let Some(arrival) = backlog.oldest() {
+            handle.meter.took(Metric::TurnDelay, start.since(arrival));
+        }
         let unix_ms_at_zero = clock::unix_ms_at_zero();
         if unix_ms_at_zero.abs_diff(reported_ms_at_zero) > DRIFT_MAX_MS {
             reported_ms_at_zero = unix_ms_at_zero;
             agent.step(start, event::Event::Dated { unix_ms_at_zero }, &mut effects);
         }
-        for event in turn.drain(..) {
+        backlog.run_turn(start, |event| {
             agent.step(start, event, &mut effects);
-        }
+            clock::now()
+        });
         let now = clock::now();
         agent.finish(now, &mut effects);
         let effect_count = effects.len();

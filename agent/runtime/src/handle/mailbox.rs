@@ -1,9 +1,10 @@
 //! The queue of the state machine's thread: lanes in order of urgency, each bounded, with one place to wait.
 //!
-//! Raft messages come first, then gossip, the disk, probes, and calls. A turn takes a limited number of packets and of
-//! calls, and everything else that waits, so that a flood of either delays a heartbeat by at most one turn and never
-//! displaces it.
+//! Raft messages come first, then gossip, the disk, probes, and calls. A turn takes a limited number of events of each
+//! lane, so that a flood of packets or calls delays a heartbeat by at most one turn and never displaces it.
 
+use super::backlog::{Backlog, Queues};
+use crate::os::clock;
 use lictor_base::sync::lock;
 use lictor_core::event::Event;
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ pub use lictor_core::event::{LANES, Lane};
 /// would; the lane of calls refuses them.
 const LANE_MAX: [usize; LANES] = [16_384, 16_384, 65_536, 16_384, 16_384];
 /// Maximum number of events of each lane that one turn takes.
-const TURN_MAX: [usize; LANES] = [usize::MAX, 1024, usize::MAX, usize::MAX, 512];
+const TURN_MAX: [usize; LANES] = [16_384, 1024, 65_536, 16_384, 512];
 
 /// The lane is full; the event was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub struct Full;
 
 #[derive(Debug, Default)]
 struct Lanes {
-    queues: [VecDeque<Event>; LANES],
+    queues: Queues,
     closed: bool,
 }
 
@@ -42,6 +43,7 @@ impl Mailbox {
     }
 
     pub fn push(&self, lane: Lane, event: Event) -> Result<(), Full> {
+        let now = clock::now();
         let mut lanes = self.lock();
         let queue = &mut lanes.queues[lane as usize];
         if queue.len() >= LANE_MAX[lane as usize] {
@@ -49,7 +51,7 @@ impl Mailbox {
         }
         // Otherwise the reader has been woken already, and this would be another system call.
         let is_first = queue.is_empty();
-        queue.push_back(event);
+        queue.push_back((now, event));
         drop(lanes);
         if is_first {
             self.not_empty.notify_one();
@@ -59,12 +61,21 @@ impl Mailbox {
 
     /// Waits for events, at most `timeout`, and moves one turn's worth into `turn`. `false` once closed.
     pub fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
-        let idle = |lanes: &mut Lanes| !lanes.closed && lanes.queues.iter().all(VecDeque::is_empty);
+        let mut backlog = Backlog::default();
+        let is_open = self.fill(timeout, &mut backlog);
+        turn.extend(backlog.queues.into_iter().flatten().map(|(_, event)| event));
+        is_open
+    }
+
+    /// As [`Self::take`], for a reader whose last turn may have left events over. It then does not wait.
+    pub(crate) fn fill(&self, timeout: Duration, backlog: &mut Backlog) -> bool {
+        let is_empty = |queues: &Queues| queues.iter().all(VecDeque::is_empty);
+        let idle = |lanes: &mut Lanes| !lanes.closed && is_empty(&lanes.queues) && is_empty(&backlog.queues);
         let (mut lanes, _) =
             self.not_empty.wait_timeout_while(self.lock(), timeout, idle).unwrap_or_else(PoisonError::into_inner);
-        for (queue, turn_max) in lanes.queues.iter_mut().zip(TURN_MAX) {
-            let count = queue.len().min(turn_max);
-            turn.extend(queue.drain(..count));
+        for ((queue, taken), turn_max) in lanes.queues.iter_mut().zip(&mut backlog.queues).zip(TURN_MAX) {
+            let count = queue.len().min(turn_max - taken.len());
+            taken.extend(queue.drain(..count));
         }
         !lanes.closed
     }

@@ -2,6 +2,7 @@
 //!
 //! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
 
+pub(crate) mod backlog;
 pub mod mailbox;
 
 use self::mailbox::{Lane, Mailbox};
