@@ -73,4 +73,6 @@ pub enum AgentAction {
         collected_at: Instant,
         contacts: Vec<(Uuid, Instant)>,
     },
+    /// On a server: tells whether it could take over from a leader that lacks CPU time.
+    CheckPromptness,
 }

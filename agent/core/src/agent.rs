@@ -273,6 +273,10 @@ impl Agent {
                 let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
                 effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
             }
+            AgentAction::CheckPromptness => {
+                let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
+                effects.push(Effect::Answer { ticket, answer });
+            }
             AgentAction::Resync => {
                 self.registry.resync(now);
                 effects.push(done);
@@ -333,6 +337,12 @@ impl Agent {
                 wan.leave(now);
             }
         }
+    }
+
+    /// Takes CPU time that the turns have used. A server that is late by that much is busy, and not starved.
+    #[doc(hidden)]
+    pub fn add_work(&mut self, work: Duration) {
+        self.with_role(|role| role.add_work(work));
     }
 
     pub const fn role(&self) -> Option<&Role> {
@@ -400,6 +410,7 @@ impl Agent {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
         found.extend(self.role.as_ref().and_then(Role::brake_condition));
+        found.extend(self.role.as_ref().and_then(Role::starvation_condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
         found.extend(self.registry.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));

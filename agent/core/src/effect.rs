@@ -218,6 +218,8 @@ pub enum Answer {
     Upgrade(Box<UpgradeStatus>),
     /// The agents that gossip has lost in a mass failure, by node ID.
     Doubted(Vec<Uuid>),
+    /// Whether this server's ticks are on time, and it is fit to lead.
+    Prompt(bool),
 }
 
 /// A member's response to a keyring operation.

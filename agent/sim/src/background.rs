@@ -13,7 +13,7 @@ use lictor_api::forward::hand_over;
 use lictor_api::host::Host as _;
 use lictor_api::tasks::{
     Task, acl, ca, conditions, contacts, dependencies, enrol, monitor, protection, refresh, registration, replication,
-    secondaries, subscription, verdicts, wan,
+    secondaries, starvation, subscription, verdicts, wan,
 };
 use lictor_base::sync::lock;
 use lictor_catalog::model::Authority;
@@ -105,6 +105,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
         Task::Verdicts => verdicts::run(host, &host.state).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Contacts => contacts::run(host, &host.state).await,
+        Task::Starvation => starvation::run(host, &host.state).await,
         Task::Protection => protection::run(host).await,
         Task::RemoteViews => refresh::remote_views(host, host.state.cache()).await,
         Task::Secondaries => secondaries::run(host, &host.state).await,

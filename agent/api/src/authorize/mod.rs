@@ -304,6 +304,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::Resync
         | AgentAction::Protect(_)
         | AgentAction::ReportContacts { .. }
+        | AgentAction::CheckPromptness
         | AgentAction::AnnounceConditions(_)
         | AgentAction::EndSearch
         | AgentAction::Turn => Ok(()),

@@ -1,7 +1,9 @@
-//! What a leader does before a planned stop.
+//! What a leader does before a planned stop, and what a follower tells one that lacks CPU time.
 
 use crate::call::AgentAction;
 use crate::host::Host;
+use crate::rpc::leader::Promptness;
+use lictor_base::sync::lock;
 use lictor_core::effect::Answer;
 use std::time::Duration;
 
@@ -26,4 +28,11 @@ pub async fn hand_over<H: Host>(host: &H) {
         host.pause(POLL_INTERVAL, host.leadership()).await;
     }
     tracing::warn!("no other server has taken over leadership");
+}
+
+/// A state machine that does not respond in time is not prompt.
+pub(crate) async fn promptness<H: Host>(host: &H) -> Promptness {
+    let is_prompt = host.act(AgentAction::CheckPromptness, host.now() + TIMEOUT).await == Answer::Prompt(true);
+    let last_handover = host.state().and_then(|state| *lock(&state.last_handover));
+    Promptness { is_prompt, since_handover: last_handover.map(|at| host.now().since(at)) }
 }

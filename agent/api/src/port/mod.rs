@@ -14,7 +14,7 @@ pub use connection::{Peer, PeerConnection};
 use crate::acl::TokenError;
 use crate::cache::views::{self, Format};
 use crate::dispatch::{monitors, serve_forwarded};
-use crate::forward::{confirmed_view, status};
+use crate::forward::{confirmed_view, promptness, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
@@ -94,6 +94,7 @@ pub enum Unary {
     Protected,
     /// When some agents have last talked to this server.
     Contacts,
+    Promptness,
     /// From another datacenter.
     Remote {
         age: bool,
@@ -134,6 +135,7 @@ impl Endpoint {
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
+            rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe { format: Format::Deltas, status: true },
             LEGACY_SUBSCRIBE => Self::Subscribe { format: Format::LegacyDeltas, status: false },
@@ -234,7 +236,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::State
         | Endpoint::Bootstrap
         | Endpoint::Replica
-        | Endpoint::Unary(Unary::Contacts) => {
+        | Endpoint::Unary(Unary::Contacts | Unary::Promptness) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
@@ -302,6 +304,7 @@ pub async fn serve<H: ClusterMember>(
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Echo => body,
+        Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
         Unary::Contacts => {
             let nodes: Vec<_> = decode_request(&body)?;
             rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))

@@ -28,6 +28,7 @@
 //! | `/bootstrap` | one bootstrap message | 200 |
 //! | `/replica` | a `ReplicaReport` | 200 |
 //! | `/contacts` | node IDs | those that have talked to this server lately, each with the time since then |
+//! | `/promptness` | nothing | whether this server could take over from a leader that lacks CPU time |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
@@ -173,7 +174,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED, leader::CONTACTS];
+        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED, leader::CONTACTS, leader::PROMPTNESS];
         let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &others].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))

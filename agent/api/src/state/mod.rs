@@ -20,10 +20,12 @@ use crate::hub::Thresholds;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
+use lictor_base::time::Instant;
 use lictor_config::Options;
 use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
@@ -35,6 +37,8 @@ pub struct State {
     bridge: Option<bridge::BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
+    /// When this server last gave leadership up for lack of CPU time.
+    pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
     /// Whether a server has reported a leader since the start.
@@ -66,6 +70,7 @@ impl State {
             is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
+            last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
             options,

@@ -20,6 +20,7 @@ pub mod refresh;
 pub mod registration;
 pub mod replication;
 pub mod secondaries;
+pub mod starvation;
 pub mod subscription;
 mod vault;
 pub mod verdicts;
@@ -72,6 +73,8 @@ pub enum Task {
     Bridge,
     /// Shows the leader which agents still talk to a server after a mass failure in gossip.
     Contacts,
+    /// Hands leadership over if this server lacks CPU time.
+    Starvation,
 }
 
 impl Task {
@@ -99,6 +102,7 @@ impl Task {
             (Self::Protection, true),
             (Self::Bridge, config.server),
             (Self::Contacts, true),
+            (Self::Starvation, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

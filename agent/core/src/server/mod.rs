@@ -9,6 +9,7 @@ mod claims;
 mod deferred;
 mod disk;
 pub mod health;
+mod lateness;
 pub mod lineage;
 mod log_time;
 mod notices;

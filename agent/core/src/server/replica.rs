@@ -10,6 +10,7 @@ mod failover;
 use super::deferred::Deferred;
 use super::disk::DiskMonitor;
 use super::health::ServerHealthTracker;
+use super::lateness::LatenessMonitor;
 use super::log_time::LogClock;
 use super::notices::Notices;
 use super::reads::{CatchUp, Reads};
@@ -114,6 +115,7 @@ pub struct Replica {
     status: Status,
     server_health: ServerHealthTracker,
     disk: DiskMonitor,
+    pub(super) lateness: LatenessMonitor,
     deferred: Deferred,
     notices: Notices<Envelope>,
     failover: Failover,
@@ -153,6 +155,7 @@ impl Replica {
             status,
             server_health: ServerHealthTracker::default(),
             disk: DiskMonitor::default(),
+            lateness: LatenessMonitor::default(),
             deferred: Deferred::default(),
             notices: Notices::new(),
             failover: Failover::default(),
@@ -384,6 +387,7 @@ impl Replica {
         if now < self.next_tick {
             return;
         }
+        self.lateness.tick(self.next_tick, now);
         self.next_tick = now + TICK;
         self.ticks += 1;
         self.disk.tick();

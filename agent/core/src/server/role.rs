@@ -382,6 +382,22 @@ impl Role {
         self.expire_sessions(now, effects)
     }
 
+    pub(crate) fn add_work(&mut self, work: Duration) {
+        self.with_replica(|replica| replica.lateness.add_work(work));
+    }
+
+    /// Whether this server could take over from a leader that lacks CPU time.
+    pub(crate) fn is_prompt(&self) -> bool {
+        let is_fit = |replica: &Replica| replica.serves() && replica.lateness.is_prompt() && !replica.disk_has_failed();
+        !self.leaving && self.replica.as_ref().is_some_and(is_fit)
+    }
+
+    pub(crate) fn starvation_condition(&self) -> Option<Condition> {
+        let is_starved = self.replica.as_ref()?.lateness.is_starved();
+        let detail = "the server waits for the CPU for a third of the time or more";
+        is_starved.then(|| Condition::new(ConditionKind::CpuStarved, detail))
+    }
+
     /// Why this server cannot take part in a cluster.
     pub(crate) fn condition(&self) -> Option<Condition> {
         if let Some(replica) = &self.replica {

@@ -9,7 +9,8 @@ use crate::tls::Tls;
 use lictor_api::ca::intermediate;
 use lictor_api::dispatch::leaves;
 use lictor_api::tasks::{
-    Task, contacts, join, mesh, monitor, protection, refresh, registration, replication, secondaries, verdicts, wan,
+    Task, contacts, join, mesh, monitor, protection, refresh, registration, replication, secondaries, starvation,
+    verdicts, wan,
 };
 use lictor_config::Resolved;
 use lictor_config::entries::MeshBootstrap;
@@ -79,6 +80,7 @@ pub(super) fn spawn(
             Task::Verdicts => tasks.spawn(async move { verdicts::run(&*host, &host.state).await }),
             Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
             Task::Contacts => tasks.spawn(async move { contacts::run(&*host, &host.state).await }),
+            Task::Starvation => tasks.spawn(async move { starvation::run(&*host, &host.state).await }),
             Task::Protection => tasks.spawn(async move { protection::run(&*host).await }),
             Task::RemoteViews => tasks.spawn(async move { refresh::remote_views(&*host, host.state.cache()).await }),
             Task::Secondaries => tasks.spawn(async move { secondaries::run(&*host, &host.state).await }),

@@ -14,6 +14,8 @@ use std::time::Duration;
 const SLOW_TURN: Duration = Duration::from_millis(5);
 /// The agent learns of changes of the wall clock that are larger than this, in ms.
 const DRIFT_MAX_MS: u64 = 1000;
+/// How often a server learns the CPU time of its turns.
+const WORK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs until the mailbox is closed.
 pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
@@ -21,6 +23,8 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
     let mut effects = Vec::new();
     let mut is_open = true;
     let mut reported_ms_at_zero = clock::unix_ms_at_zero();
+    let mut reported_work = clock::thread_time();
+    let mut next_work_report = clock::now();
     while is_open {
         let timeout =
             agent.deadline().map_or(TURN_INTERVAL_MAX, |deadline| deadline.since(clock::now())).min(TURN_INTERVAL_MAX);
@@ -39,6 +43,12 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
             clock::now()
         });
         let now = clock::now();
+        if now >= next_work_report && agent.role().is_some() {
+            let work = clock::thread_time();
+            agent.add_work(work.saturating_sub(reported_work));
+            reported_work = work;
+            next_work_report = now + WORK_INTERVAL;
+        }
         agent.finish(now, &mut effects);
         let effect_count = effects.len();
         for effect in effects.drain(..) {

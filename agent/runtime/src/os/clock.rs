@@ -17,6 +17,11 @@ pub fn now() -> Instant {
     })
 }
 
+/// The CPU time that this thread has used. Unlike [`now`], it costs a system call.
+pub(crate) fn thread_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
+}
+
 /// The Unix time of `Instant(0)` in ms.
 pub fn unix_ms_at_zero() -> u64 {
     now().unix_ms_at_zero(unix_ms())

@@ -21,5 +21,6 @@ mod provoke;
 mod rename;
 mod replay;
 mod snapshot;
+mod starvation;
 mod tokens;
 mod wan;

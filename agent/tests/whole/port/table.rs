@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 36] = [
+const TABLE: [(&str, &str); 37] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -53,6 +53,7 @@ const TABLE: [(&str, &str); 36] = [
     ("/bootstrap", "-----Y-"),
     ("/replica", "-----Y-"),
     ("/contacts", "-----Y-"),
+    ("/promptness", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/relay/part", "--ooooY"),
@@ -134,7 +135,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
-        (200, "/echo") => true,
+        (200, "/echo" | "/promptness") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),

@@ -1,0 +1,97 @@
+//! Whether this server gets the CPU when it needs it, judged by how late its ticks are.
+//!
+//! Time is counted in periods of a second or more, so that a pause is one period however long it lasts.
+
+use lictor_base::time::Instant;
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// A shorter delay is usual on a busy machine. A CPU quota stops a process for up to 100 ms.
+const STALL_MIN: Duration = Duration::from_millis(25);
+/// A period is stalled if stalls took one part in so many of it.
+const STALLED_SHARE: u32 = 3;
+/// A period is late if all delays took one part in so many of it.
+const LATE_SHARE: u32 = 10;
+/// The periods that count: the last ten.
+const HISTORY: u16 = (1 << 10) - 1;
+/// A server is starved from this many stalled periods on.
+const STALLED_MIN: u32 = 8;
+/// With this many stalled periods it is no longer starved, and with this many late ones it is prompt.
+const TOLERATED: u32 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct LatenessMonitor {
+    /// The CPU time that the state machine has used since the last tick.
+    work: Duration,
+    period: Option<Period>,
+    /// One bit for each period, the newest lowest.
+    stalled: u16,
+    late: u16,
+    is_starved: bool,
+}
+
+#[derive(Debug)]
+struct Period {
+    start: Instant,
+    delays: Duration,
+    stalls: Duration,
+}
+
+impl LatenessMonitor {
+    pub(super) fn add_work(&mut self, work: Duration) {
+        self.work += work;
+    }
+
+    pub(super) fn tick(&mut self, due: Instant, now: Instant) {
+        let delay = now.since(due).saturating_sub(std::mem::take(&mut self.work));
+        let period = self.period.get_or_insert(Period { start: due, delays: Duration::ZERO, stalls: Duration::ZERO });
+        period.delays += delay;
+        if delay >= STALL_MIN {
+            period.stalls += delay;
+        }
+        let length = now.since(period.start);
+        if length < PERIOD {
+            return;
+        }
+        self.stalled = ((self.stalled << 1) | u16::from(period.stalls >= length / STALLED_SHARE)) & HISTORY;
+        self.late = ((self.late << 1) | u16::from(period.delays >= length / LATE_SHARE)) & HISTORY;
+        self.period = None;
+        let stalled = self.stalled.count_ones();
+        self.is_starved = stalled >= STALLED_MIN || (self.is_starved && stalled > TOLERATED);
+    }
+
+    pub(super) const fn is_starved(&self) -> bool {
+        self.is_starved
+    }
+
+    /// Far stricter than not being starved, so that servers under the same load never count as better than each other.
+    pub(super) const fn is_prompt(&self) -> bool {
+        self.late.count_ones() <= TOLERATED
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a server is starved, and whether it is prompt, after 20 s of ticks with this delay and work, in ms.
+    fn judge(delay: u64, work: u64) -> (bool, bool) {
+        let mut monitor = LatenessMonitor::default();
+        let mut now = Instant(0);
+        while now < Instant(0) + Duration::from_secs(20) {
+            let due = now + Duration::from_millis(50);
+            now = due + Duration::from_millis(delay);
+            monitor.add_work(Duration::from_millis(work));
+            monitor.tick(due, now);
+        }
+        (monitor.is_starved(), monitor.is_prompt())
+    }
+
+    #[test]
+    fn only_long_waits_for_the_cpu_are_starvation() {
+        assert_eq!(judge(2, 0), (false, true));
+        assert_eq!(judge(20, 0), (false, false), "a busy machine");
+        assert_eq!(judge(50, 5), (true, false), "a quota");
+        assert_eq!(judge(300, 298), (false, true), "its own work");
+    }
+}
