@@ -216,6 +216,10 @@ pub enum Answer {
     /// A write was proposed, but this server cannot store it. Its outcome is unknown.
     DiskFailed,
     Upgrade(Box<UpgradeStatus>),
+    /// The agents that gossip has lost in a mass failure, by node ID.
+    Doubted(Vec<Uuid>),
+    /// Whether this server's ticks are on time, and it is fit to lead.
+    Prompt(bool),
 }
 
 /// A member's response to a keyring operation.

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod ca;
 pub mod conditions;
+pub mod contacts;
 mod date;
 pub mod dependencies;
 pub mod enrol;
@@ -19,6 +20,7 @@ pub mod refresh;
 pub mod registration;
 pub mod replication;
 pub mod secondaries;
+pub mod starvation;
 pub mod subscription;
 mod vault;
 pub mod verdicts;
@@ -71,6 +73,10 @@ pub enum Task {
     Admission,
     /// Runs the bridge to Consul, which `lictor-migrate` has.
     Bridge,
+    /// Shows the leader which agents still talk to a server after a mass failure in gossip.
+    Contacts,
+    /// Hands leadership over if this server lacks CPU time.
+    Starvation,
 }
 
 impl Task {
@@ -98,6 +104,8 @@ impl Task {
             (Self::Protection, true),
             (Self::Admission, config.server),
             (Self::Bridge, config.server),
+            (Self::Contacts, true),
+            (Self::Starvation, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

@@ -4,10 +4,12 @@
 //! [`reconcile`], [`reports`] and [`voters`] only compute what should be written, given the members and the store; [`role`]
 //! writes it.
 
+mod brake;
 mod claims;
 mod deferred;
 mod disk;
 pub mod health;
+mod lateness;
 pub mod lineage;
 mod log_time;
 mod notices;

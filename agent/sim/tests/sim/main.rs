@@ -1,6 +1,7 @@
 //! Simulated clusters: simulation runs, in which every invariant is checked, and defined situations. A failed test
 //! prints the command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 
+mod brake;
 mod bugs;
 mod cluster;
 mod conditions;
@@ -21,5 +22,6 @@ mod recovery;
 mod rename;
 mod replay;
 mod snapshot;
+mod starvation;
 mod tokens;
 mod wan;
