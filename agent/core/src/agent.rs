@@ -217,6 +217,12 @@ impl Agent {
         }
     }
 
+    /// How many requests for the list of members were told to wait since the last call.
+    #[doc(hidden)]
+    pub fn take_deferred_count(&mut self) -> u64 {
+        self.gossip.take_deferred_count()
+    }
+
     fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: Ticket, kind: JoinKind) {
         self.joins.insert(ticket);
         self.gossip.join_as(now, addresses, ticket, kind);

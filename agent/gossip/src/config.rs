@@ -23,7 +23,7 @@ pub struct GossipConfig {
     pub suspicion_min: Duration,
     pub gossip_period: Duration,
     pub push_pull_period: Duration,
-    /// How often one dead member is dialled again, so that partitions heal.
+    /// How often an agent may dial one of the dead members, so that partitions heal.
     pub reconnect_period: Duration,
     /// A dead member is forgotten after this long (`reconnect_timeout`).
     pub reconnect_timeout: Duration,

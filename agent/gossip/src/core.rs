@@ -1,6 +1,7 @@
 //! The state and the public methods of [`Gossip`]. `swim` drives foca, `exchange` talks to peers over TCP, and `join`
 //! handles joins.
 
+use super::budget::ListBudget;
 use super::check::{Check, CheckPurpose};
 use super::cluster::OwnCluster;
 use super::config::GossipConfig;
@@ -120,6 +121,9 @@ pub struct Gossip {
     pub(super) conflict_checks: BTreeMap<Identity, (Instant, bool)>,
     pub(super) joins: BTreeMap<u64, PendingJoin>,
     pub(super) merges: VecDeque<Merge>,
+    pub(super) budget: ListBudget,
+    /// A join has brought a long list since the last periodic push/pull.
+    pub(super) has_fresh_list: bool,
     /// Keyring operations in progress, by ticket.
     pub(super) rekeying: BTreeMap<u64, Rekeying>,
     /// The member whose keyring change this agent has agreed to, and when that reservation expires.
@@ -183,6 +187,8 @@ impl Gossip {
             conflict_checks: BTreeMap::new(),
             joins: BTreeMap::new(),
             merges: VecDeque::new(),
+            budget: ListBudget::default(),
+            has_fresh_list: false,
             rekeying: BTreeMap::new(),
             key_reservation: None,
             phase: Phase::Present,
@@ -307,7 +313,8 @@ impl Gossip {
                 }
             }
             Task::PushPull => {
-                if !self.can_skip_push_pull(now) {
+                let has_fresh_list = std::mem::take(&mut self.has_fresh_list);
+                if !self.can_skip_push_pull(now) && !has_fresh_list && self.budget.has_room(now) {
                     self.push_pull(now);
                 }
                 // As memberlist does: rarer in large clusters, where each costs more.
@@ -335,6 +342,8 @@ impl Gossip {
             }
             Task::FetchMeta(id) => self.fetch_meta(now, id),
             Task::Merge => self.continue_merge(now),
+            Task::Offers => self.use_offers(now),
+            Task::MeasureList(start) => self.budget.measure(start, now),
             Task::Check(check) => self.check_due(now, check),
             Task::Join { ticket, to, tries } => self.send_join(now, ticket, to, tries),
         }

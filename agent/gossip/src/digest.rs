@@ -95,7 +95,7 @@ impl Gossip {
         let DigestState { mismatches, repaired_digest, repairs, .. } = &mut self.digests;
         *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
         let count = if *repaired_digest == own.live { *repairs } else { 0 };
-        if *mismatches >= needed && count < REPAIRS_MAX {
+        if *mismatches >= needed && count < REPAIRS_MAX && self.budget.has_room(now) {
             *mismatches = 0;
             *repaired_digest = own.live;
             *repairs = count + 1;

@@ -1,5 +1,6 @@
 //! Requests and responses over TCP: push/pull and the fallback probe. The host opens the connections.
 
+use super::budget::SHORT_LIST_BYTES;
 use super::core::{Gossip, Phase};
 use super::identity::{Identity, WireState};
 use super::lineage::Lineage;
@@ -8,7 +9,9 @@ use super::output::{DialError, JoinError, Output};
 use super::seal::{Kind, OpenError, Seal};
 use super::table::{Entry, MemberUpdate};
 use super::timers::Task;
-use super::wire::{self, JoinKind, JoinRefused, Numbered, PushPull, Request, RequestOrigin, Response, Row};
+use super::wire::{
+    self, Deferral, JoinKind, JoinRefused, JoinStep, Numbered, PushPull, Request, RequestOrigin, Response, Row,
+};
 use bytes::Bytes;
 use foca::{Header, Message, State};
 use lictor_base::time::Instant;
@@ -16,6 +19,9 @@ use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
 use std::time::Duration;
 use uuid::Uuid;
+
+/// A response, and for a join that must wait, its trailer.
+pub(super) type Reply = (Response, Option<Deferral>);
 
 /// What a dial is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +43,10 @@ pub(super) enum DialPurpose {
         target: Identity,
         number: u8,
     },
+    /// The ping of a dead member.
+    Reconnect(Identity),
+    /// A push/pull by name.
+    Namesake(SocketAddr),
     Check(u64),
     Link(SocketAddr),
     Keys {
@@ -70,7 +80,11 @@ impl Gossip {
         // Skipped for the frequent probes, since finding the servers takes a pass over all members.
         let has_servers = !matches!(request, Request::Ping { .. } | Request::Keys { .. }) && self.has_servers();
         let origin = RequestOrigin { kind, lineage: self.cluster.lineage, has_servers };
-        let payload = wire::write(&(Numbered { number, content: request }, origin));
+        let mut payload = wire::write(&(Numbered { number, content: request }, origin));
+        if let DialPurpose::Join { ticket, .. } = purpose {
+            payload.extend(wire::write(&self.step_of(ticket, to)));
+        }
+        self.charge(now, 0, payload.len());
         let body = Bytes::from(wrap(&mut self.seal, Kind::Request, &payload));
         self.dials.insert(dial, PendingDial { purpose, number });
         self.timers.set(now + self.config.dial_timeout, Task::DialTimeout(dial));
@@ -90,15 +104,24 @@ impl Gossip {
         }
         let response = match result {
             Ok(bytes) if bytes.len() > self.config.body_size_max => Err(JoinError::Unreadable),
-            Ok(bytes) => Self::decode_response(&self.seal, number, &bytes),
+            Ok(bytes) => {
+                self.charge(now, bytes.len(), 0);
+                Self::decode_response(&self.seal, number, &bytes)
+            }
             Err(error) => Err(JoinError::Dial(error)),
         };
-        if let (DialPurpose::Join { ticket, to, .. }, Ok((_, predecessors))) = (&purpose, &response) {
+        if let (DialPurpose::Join { ticket, to, .. }, Ok((_, predecessors, _))) = (&purpose, &response) {
             self.note_predecessors(*ticket, *to, predecessors);
         }
-        let response = response.map(|(response, _)| response);
+        let deferral = if let Ok((Response::Wait, _, deferral)) = &response { *deferral } else { None };
+        let response = response.map(|(response, ..)| response);
         match purpose {
-            DialPurpose::Join { ticket, to, tries } => self.on_join_response(now, ticket, to, tries, response),
+            DialPurpose::Join { ticket, to, tries } => match deferral {
+                Some(deferral) => self.on_join_deferred(now, ticket, to, deferral),
+                None => self.on_join_response(now, ticket, to, tries, response),
+            },
+            DialPurpose::Reconnect(target) => self.on_reconnect_response(now, target, &response),
+            DialPurpose::Namesake(address) => self.on_namesake_response(now, address, response),
             DialPurpose::PushPull { target, address, is_retry } => match response {
                 Ok(Response::State(state)) => self.on_push_pull_response(now, address, is_retry, state),
                 Ok(Response::Refused(JoinRefused::NotMe)) if !is_retry => self.push_pull_by_name(now, target),
@@ -118,21 +141,21 @@ impl Gossip {
         self.flush(now);
     }
 
-    /// The reply, and the predecessors of the sender's cluster if that is not this agent's.
+    /// The reply, the predecessors of the sender's cluster if that is not this agent's, and why a join must wait.
     pub(super) fn decode_response(
         seal: &Seal,
         number: u64,
         bytes: &[u8],
-    ) -> Result<(Response, Vec<Lineage>), JoinError> {
+    ) -> Result<(Response, Vec<Lineage>, Option<Deferral>), JoinError> {
         match seal.open(Kind::Response, bytes) {
             Err(OpenError::Version(theirs)) => {
                 return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
             }
             Ok(payload) => {
-                if let Some((response, predecessors)) = wire::read_with_trailer::<Response, _>(&payload)
+                if let Some((response, predecessors, deferral)) = wire::read_with_trailers::<Response, _, _>(&payload)
                     && response.number == number
                 {
-                    return Ok((response.content, predecessors.unwrap_or_default()));
+                    return Ok((response.content, predecessors.unwrap_or_default(), deferral));
                 }
             }
             Err(_) => {}
@@ -158,14 +181,8 @@ impl Gossip {
             self.seal.open(Kind::Request, body)
         };
         let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
-        let (number, response) = match opened {
-            Ok(payload) => match wire::read_with_trailer(&payload) {
-                Some((Numbered { number, content: Request::Keys { .. } }, _)) if is_unauthenticated => {
-                    (number, Response::Refused(JoinRefused::NeedsKey))
-                }
-                Some((Numbered { number, content }, origin)) => (number, self.dispatch_request(now, content, origin)),
-                None => (0, Response::Refused(JoinRefused::Unreadable)),
-            },
+        let (number, (response, deferral)) = match opened {
+            Ok(payload) => self.handle_payload(now, &payload, is_unauthenticated),
             Err(error) => {
                 self.counts.requests_refused += 1;
                 let refused = match error {
@@ -187,56 +204,48 @@ impl Gossip {
         let mut payload = wire::write(&Numbered { number, content: response });
         if is_foreign {
             payload.extend(wire::write(&self.predecessors()));
+        } else if let Some(deferral) = deferral {
+            payload.extend(wire::write(&(Vec::<Lineage>::new(), deferral)));
         }
+        self.charge(now, 0, payload.len());
         Bytes::from(wrap(&mut self.seal, Kind::Response, &payload))
     }
 
-    fn dispatch_request(&mut self, now: Instant, request: Request, origin: Option<RequestOrigin>) -> Response {
-        if self.phase != Phase::Present {
-            return Response::Refused(JoinRefused::Leaving);
+    /// Returns the number of the request with the response.
+    fn handle_payload(&mut self, now: Instant, payload: &[u8], is_unauthenticated: bool) -> (u64, Reply) {
+        // Only a list is this long, and even to refuse it would take decoding it.
+        if payload.len() > SHORT_LIST_BYTES
+            && let Some(Numbered { number, content: () }) = wire::read(payload)
+            && self.budget.defers(now)
+        {
+            return (number, (Response::Wait, None));
         }
-        match request {
-            Request::Join { name, state } => {
-                let joiner = state.from.address;
-                let response = self.handle_join(now, &name, state, origin);
-                if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
-                    || !matches!(response, Response::Refused(JoinRefused::Cluster { .. }))
-                {
-                    self.symptoms.on_join_request(now, joiner, &name, &response);
-                }
-                response
+        let handled = match wire::read_with_trailers(payload) {
+            Some((Numbered { number, content: Request::Keys { .. } }, ..)) if is_unauthenticated => {
+                (number, (Response::Refused(JoinRefused::NeedsKey), None))
             }
-            Request::PushPull { target, state } => {
-                if let Some(refused) = self.pool_mismatch(&state) {
-                    return Response::Refused(refused);
-                }
-                if target != self.meta.id {
-                    return Response::Refused(JoinRefused::NotMe);
-                }
-                if !self.accepts_push_pull(&state, origin) {
-                    self.send_meta(state.from.address);
-                    return Response::Refused(JoinRefused::NotMe);
-                }
-                if self.is_joining() {
-                    return Response::Wait;
-                }
-                // A single row means that the sender only lacks this agent's metadata.
-                let wants_all = state.rows.len() > 1;
-                self.merge_request(now, state);
-                Response::State(if wants_all { self.local_state(now) } else { self.own_row_state(now) })
+            Some((Numbered { number, content }, origin, step)) => {
+                (number, self.dispatch_request(now, content, origin, step))
             }
-            Request::PushPullByName { name, state } => {
-                if let Some(refused) = self.pool_mismatch(&state) {
-                    return Response::Refused(refused);
-                }
-                let would_adopt =
-                    self.cluster.lineage.is_some() && origin.is_some_and(|origin| origin.lineage.is_none());
-                if folded(&name) != folded(&self.meta.name) || would_adopt || !self.accepts_push_pull(&state, origin) {
-                    return Response::Refused(JoinRefused::NotMe);
-                }
-                self.merge_request(now, state);
-                Response::State(self.local_state(now))
-            }
+            None => (0, (Response::Refused(JoinRefused::Unreadable), None)),
+        };
+        self.charge(now, payload.len(), 0);
+        handled
+    }
+
+    fn dispatch_request(
+        &mut self,
+        now: Instant,
+        request: Request,
+        origin: Option<RequestOrigin>,
+        step: Option<JoinStep>,
+    ) -> Reply {
+        let response = match request {
+            _ if self.phase != Phase::Present => Response::Refused(JoinRefused::Leaving),
+            Request::Join { name, state } => return self.handle_join(now, &name, state, origin, step),
+            Request::PushPull { target, state } => self.handle_push_pull(now, target, state, origin),
+            Request::PushPullByName { name, state } => self.handle_push_pull_by_name(now, &name, state, origin),
+            // Never deferred: any other response ends the link.
             Request::Link(from) if self.links.contains_key(&from) => Response::State(self.local_state(now)),
             Request::Link(_) => Response::Refused(JoinRefused::NotMe),
             Request::Ping { target, .. } | Request::Keys { target, .. }
@@ -257,7 +266,55 @@ impl Gossip {
                 }
                 Response::Pong { from: self.me(), incarnation: self.incarnation }
             }
+        };
+        (response, None)
+    }
+
+    fn handle_push_pull(
+        &mut self,
+        now: Instant,
+        target: Uuid,
+        state: PushPull,
+        origin: Option<RequestOrigin>,
+    ) -> Response {
+        if let Some(refused) = self.pool_mismatch(&state) {
+            return Response::Refused(refused);
         }
+        if target != self.meta.id {
+            return Response::Refused(JoinRefused::NotMe);
+        }
+        if !self.accepts_push_pull(&state, origin) {
+            self.send_meta(state.from.address);
+            return Response::Refused(JoinRefused::NotMe);
+        }
+        // A single row means that the sender only lacks this agent's metadata.
+        let wants_all = state.rows.len() > 1;
+        if self.is_joining() || (wants_all && self.defers_list(now)) {
+            return Response::Wait;
+        }
+        self.merge_request(now, state);
+        Response::State(if wants_all { self.local_state(now) } else { self.own_row_state(now) })
+    }
+
+    fn handle_push_pull_by_name(
+        &mut self,
+        now: Instant,
+        name: &NodeName,
+        state: PushPull,
+        origin: Option<RequestOrigin>,
+    ) -> Response {
+        if let Some(refused) = self.pool_mismatch(&state) {
+            return Response::Refused(refused);
+        }
+        let would_adopt = self.cluster.lineage.is_some() && origin.is_some_and(|origin| origin.lineage.is_none());
+        if folded(name) != folded(&self.meta.name) || would_adopt || !self.accepts_push_pull(&state, origin) {
+            return Response::Refused(JoinRefused::NotMe);
+        }
+        if self.defers_list(now) {
+            return Response::Wait;
+        }
+        self.merge_request(now, state);
+        Response::State(self.local_state(now))
     }
 
     /// The refusal for a push/pull from another datacenter or with another label.
@@ -274,19 +331,7 @@ impl Gossip {
     /// Starts a push/pull with a random live member.
     pub(super) fn push_pull(&mut self, now: Instant) {
         let live: Vec<Identity> = self.table.live().map(|entry| entry.identity).collect();
-        self.push_pull_with_any(now, &live);
-    }
-
-    /// Starts a push/pull with a random dead member, which heals a partition on both sides.
-    pub(super) fn reconnect(&mut self, now: Instant) {
-        let dead = |entry: &&Entry| !entry.is_live() && !entry.has_left() && !entry.pruned;
-        let dead: Vec<Identity> = self.table.entries.values().filter(dead).map(|entry| entry.identity).collect();
-        self.push_pull_with_any(now, &dead);
-    }
-
-    fn push_pull_with_any(&mut self, now: Instant, candidates: &[Identity]) {
-        let chosen = self.rng.below(candidates.len() as u64) as usize;
-        if let Some(identity) = candidates.get(chosen) {
+        if let Some(identity) = live.get(self.rng.below(live.len() as u64) as usize) {
             self.push_pull_with(now, identity.id, identity.address, false);
         }
     }
@@ -296,14 +341,10 @@ impl Gossip {
         self.dial(now, address, DialPurpose::PushPull { target, address, is_retry }, request);
     }
 
-    /// Starts a push/pull with the agent that now listens at this member's address. If it has the same name, it may be
-    /// the same machine with an emptied data directory. It refuses if it has another cluster, or its own `retry_join`.
-    fn push_pull_by_name(&mut self, now: Instant, former: Uuid) {
-        let (Some(entry), Some(meta)) = (self.table.get(former), self.table.metas.get(&former)) else { return };
-        let address = entry.identity.address;
-        let name = meta.name.clone();
-        let request = Request::PushPullByName { name, state: self.local_state(now) };
-        self.dial(now, address, DialPurpose::PushPull { target: former, address, is_retry: true }, request);
+    /// Starts a push/pull in which each side sends only its own row.
+    pub(super) fn exchange_own_rows(&mut self, now: Instant, target: Uuid, address: SocketAddr) {
+        let request = Request::PushPull { target, state: self.own_row_state(now) };
+        self.dial(now, address, DialPurpose::PushPull { target, address, is_retry: false }, request);
     }
 
     /// Requests a member's metadata if gossip has not delivered it.
@@ -314,16 +355,17 @@ impl Gossip {
         }
         let address = entry.identity.address;
         // In a small cluster, a full push/pull costs little more.
-        let is_small = self.table.entries.len() <= SLICE_ROWS;
-        let state = if is_small { self.local_state(now) } else { self.own_row_state(now) };
-        let request = Request::PushPull { target: id, state };
-        self.dial(now, address, DialPurpose::PushPull { target: id, address, is_retry: false }, request);
+        if self.table.entries.len() <= SLICE_ROWS && self.budget.has_room(now) {
+            self.push_pull_with(now, id, address, false);
+        } else {
+            self.exchange_own_rows(now, id, address);
+        }
         let delay = Duration::from_secs(2);
         let at = now + delay + self.rng.span(delay);
         self.timers.set(at, Task::FetchMeta(id));
     }
 
-    fn on_push_pull_response(&mut self, now: Instant, address: SocketAddr, is_retry: bool, state: PushPull) {
+    pub(super) fn on_push_pull_response(&mut self, now: Instant, address: SocketAddr, is_retry: bool, state: PushPull) {
         if self.pool_mismatch(&state).is_some() {
             return;
         }

@@ -2,15 +2,17 @@
 //! has checked that no other live member has the joiner's ID or name.
 
 mod foreign;
+mod offers;
 
+use super::budget::SHORT_LIST_ROWS;
 use super::check::CheckPurpose;
 use super::core::{Gossip, Phase};
-use super::exchange::DialPurpose;
+use super::exchange::{DialPurpose, Reply};
 use super::identity::Identity;
 use super::output::{JoinError, Output};
 use super::table::MemberUpdate;
 use super::timers::Task;
-use super::wire::{JoinKind, JoinRefused, Left, PushPull, Request, RequestOrigin, Response};
+use super::wire::{Deferral, JoinKind, JoinRefused, JoinStep, Left, PushPull, Request, RequestOrigin, Response};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
@@ -39,6 +41,11 @@ pub(super) struct PendingJoin {
     successors: Vec<SocketAddr>,
     /// Addresses whose refusal for the name has been reported: once per ticket.
     reported_conflicts: Vec<SocketAddr>,
+    /// Addresses that have offered a long list.
+    offers: Vec<(SocketAddr, Deferral)>,
+    /// The one whose list was requested, and since when.
+    source: Option<SocketAddr>,
+    since: Instant,
 }
 
 impl Gossip {
@@ -102,6 +109,7 @@ impl Gossip {
             },
             // This was the agent's own address.
             Ok(Response::Pong { .. }) => {
+                self.release_source(now, ticket, to);
                 let Some(join) = self.joins.get_mut(&ticket) else { return };
                 join.found_itself = true;
                 join.reached += usize::from(join.kind == JoinKind::Explicit);
@@ -119,6 +127,7 @@ impl Gossip {
                 if self.kind_of(ticket) != JoinKind::Remembered =>
             {
                 self.symptoms.join_failed(to, reason.clone().into());
+                self.release_source(now, ticket, to);
                 let Some(join) = self.joins.get_mut(&ticket) else { return };
                 if !join.reported_conflicts.contains(&to) {
                     join.reported_conflicts.push(to);
@@ -152,8 +161,9 @@ impl Gossip {
         self.symptoms.joined();
         let member = state.from.id;
         // The join request carried no members. Push them now, since the peer may lack them or have to refute its own
-        // failure.
-        let is_new = !self.table.get(member).is_some_and(|known| known.is_live());
+        // failure. A list that is still being merged probably has the peer.
+        let is_new = !self.table.get(member).is_some_and(|known| known.is_live()) && !self.is_merging_join();
+        self.has_fresh_list |= state.rows.len() > SHORT_LIST_ROWS;
         let must_push = self.cluster.lineage.is_some() && !self.table.entries.is_empty() && is_new;
         self.merge(now, state, Some((ticket, to)));
         if must_push {
@@ -163,6 +173,7 @@ impl Gossip {
     }
 
     pub(super) fn join_done(&mut self, now: Instant, number: u64, to: SocketAddr, error: Option<JoinError>) {
+        self.release_source(now, number, to);
         let Some(ticket) = self.joins.get_mut(&number) else { return };
         match error {
             None => ticket.reached += 1,
@@ -209,9 +220,35 @@ impl Gossip {
         name: &NodeName,
         state: PushPull,
         origin: Option<RequestOrigin>,
-    ) -> Response {
-        if let Some(refused) = self.pool_mismatch(&state) {
-            return Response::Refused(refused);
+        step: Option<JoinStep>,
+    ) -> Reply {
+        let joiner = state.from.address;
+        let response = if let Some(response) = self.check_join(now, name, &state, origin) {
+            response
+        } else if let Some(deferral) = self.defer_join(now, step) {
+            return (Response::Wait, Some(deferral));
+        } else {
+            self.merge_request(now, state);
+            Response::State(self.local_state(now))
+        };
+        if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
+            || !matches!(response, Response::Refused(JoinRefused::Cluster { .. }))
+        {
+            self.symptoms.on_join_request(now, joiner, name, &response);
+        }
+        (response, None)
+    }
+
+    /// Returns `None` if the join may proceed.
+    fn check_join(
+        &mut self,
+        now: Instant,
+        name: &NodeName,
+        state: &PushPull,
+        origin: Option<RequestOrigin>,
+    ) -> Option<Response> {
+        if let Some(refused) = self.pool_mismatch(state) {
+            return Some(Response::Refused(refused));
         }
         let joiner = state.from;
         if joiner.id == self.meta.id {
@@ -219,17 +256,17 @@ impl Gossip {
             // directory.
             let id = joiner.id;
             let holder = self.me().address;
-            return if joiner.address == holder && joiner.counter <= self.me().counter {
+            return Some(if joiner.address == holder && joiner.counter <= self.me().counter {
                 Response::Pong { from: self.me(), incarnation: self.incarnation }
             } else {
                 Response::Refused(JoinRefused::Clone { id, holder, joiner: joiner.address })
-            };
+            });
         }
         if !self.is_allowed(joiner.address) {
-            return Response::Refused(JoinRefused::Network(joiner.address.ip()));
+            return Some(Response::Refused(JoinRefused::Network(joiner.address.ip())));
         }
-        if let Some(response) = self.handle_foreign_join(now, name, &state, origin) {
-            return response;
+        if let Some(response) = self.handle_foreign_join(now, name, state, origin) {
+            return Some(response);
         }
         if self.is_excluded(&joiner) {
             // Its metadata may be outdated: a server can adopt a newly bootstrapped cluster later than the others.
@@ -238,13 +275,9 @@ impl Gossip {
             }
         }
         if !self.can_add_member(&joiner) {
-            return Response::Refused(JoinRefused::Full);
+            return Some(Response::Refused(JoinRefused::Full));
         }
-        if let Some(response) = self.check_conflicts(now, name, joiner) {
-            return response;
-        }
-        self.merge_request(now, state);
-        Response::State(self.local_state(now))
+        self.check_conflicts(now, name, joiner)
     }
 
     /// Checks whether a live member has the joiner's ID or name. Returns `None` if the join may proceed.

@@ -11,8 +11,10 @@
 //!
 //! `seal` opens a packet (version, cluster, key) before `swim` passes it to foca. `table` lists all members; in a large
 //! cluster foca probes a random `sample` of them, and `merge` takes long lists in slices. `rekey` changes the keyring in
-//! two rounds: every live member agrees, then all apply the change. `cluster` keeps clusters apart.
+//! two rounds: every live member agrees, then all apply the change. `cluster` keeps clusters apart. `budget` limits the
+//! time that lists take.
 
+mod budget;
 mod check;
 mod cluster;
 mod config;
@@ -33,6 +35,7 @@ mod merge;
 mod output;
 mod probing;
 mod queue;
+mod reconnect;
 mod rekey;
 mod sample;
 pub mod seal;

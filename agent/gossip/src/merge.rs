@@ -75,6 +75,11 @@ impl Gossip {
         self.merge(now, state, None);
     }
 
+    /// Whether the response to a join is being merged.
+    pub(super) fn is_merging_join(&self) -> bool {
+        self.merges.iter().any(|merge| merge.pending_join.is_some())
+    }
+
     /// Merges the next slice of the push/pull that has waited longest.
     pub(super) fn continue_merge(&mut self, now: Instant) {
         let Some(mut merge) = self.merges.pop_front() else { return };

@@ -29,6 +29,10 @@ pub(super) enum Task {
         to: SocketAddr,
         tries: u32,
     },
+    /// Request a list that was offered to a join.
+    Offers,
+    /// The end of the work on a list, which began at this time.
+    MeasureList(Instant),
     /// The next gossip round of a leave, with the number of rounds so far.
     LeaveRound(u32),
     /// The next rows of a large push/pull.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A member's name and tags. The higher counter wins, then the higher version.
@@ -163,6 +164,24 @@ pub(crate) struct RequestOrigin {
     pub(crate) has_servers: bool,
 }
 
+/// The second trailer of a join. Earlier releases neither send nor read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum JoinStep {
+    /// A long list is only to be offered: the joiner may get it elsewhere.
+    Inquiry,
+    List,
+}
+
+/// The second trailer of a [`Response::Wait`] to an acceptable join. Earlier releases neither send nor read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Deferral {
+    /// The sender, and the length of its list.
+    pub(crate) member: Uuid,
+    pub(crate) rows: usize,
+    /// When it expects to have time for the list.
+    pub(crate) delay: Duration,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// A join, sent before the first gossip packet.
@@ -186,7 +205,7 @@ pub enum Response {
         from: Identity,
         incarnation: u16,
     },
-    /// The holders of the joiner's id or name are being checked; retry shortly.
+    /// The holders of the joiner's id or name are being checked, or the member is busy with lists; retry shortly.
     Wait,
     Refused(JoinRefused),
     Keys(Result<Vec<Key>, KeyringError>),
@@ -253,11 +272,15 @@ pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// Decodes a request or a response, and its trailer, which earlier releases neither send nor read.
-pub(crate) fn read_with_trailer<T: DeserializeOwned, U: DeserializeOwned>(
+/// Decodes a request or a response, and its two trailers, which earlier releases may neither send nor read.
+pub(crate) fn read_with_trailers<T: DeserializeOwned, U: DeserializeOwned, V: DeserializeOwned>(
     bytes: &[u8],
-) -> Option<(Numbered<T>, Option<U>)> {
-    postcard::take_from_bytes(bytes).ok().map(|(message, rest)| (message, read(rest)))
+) -> Option<(Numbered<T>, Option<U>, Option<V>)> {
+    let (message, rest) = postcard::take_from_bytes(bytes).ok()?;
+    Some(match postcard::take_from_bytes(rest) {
+        Ok((first, rest)) => (message, Some(first), read(rest)),
+        Err(_) => (message, None, None),
+    })
 }
 
 /// Appends an item that [`write`] wrote; false when it does not fit below `size_max`.

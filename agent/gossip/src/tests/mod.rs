@@ -7,6 +7,7 @@ mod inbound;
 mod keys;
 mod large;
 mod lists;
+mod load;
 mod world;
 
 use super::{EventRequest, FireError, JoinError, JoinRefused, MemberEvent, MemberStatus, Output};

@@ -1,5 +1,6 @@
 //! A network of agents under one clock and one seed: loss, delay, one-way cuts, dials delivered or refused.
 
+use crate::budget::SHORT_LIST_BYTES;
 use crate::{DialError, Gossip, GossipConfig, Identity, Member, MemberEvent, MemberStatus, Output};
 use bytes::Bytes;
 use lictor_base::rng::Rng;
@@ -50,6 +51,8 @@ pub(super) struct World {
     pub(super) digest: u32,
     pub(super) packets: u64,
     pub(super) bytes: u64,
+    /// Responses that carry a long list.
+    pub(super) long_responses: usize,
     /// Every packet (true) and request (false), if recording is on.
     pub(super) record: Option<Vec<(bool, Bytes)>>,
 }
@@ -84,6 +87,7 @@ impl World {
             digest: 0,
             packets: 0,
             bytes: 0,
+            long_responses: 0,
             record: None,
         }
     }
@@ -208,6 +212,7 @@ impl World {
                     Some(process) => Ok(process.gossip.request(now, &body)),
                     None => Err(DialError::Refused),
                 };
+                self.long_responses += usize::from(result.as_ref().is_ok_and(|body| body.len() > SHORT_LIST_BYTES));
                 self.route_outputs(to);
                 self.deliver(Arrival::Response { to: from, process, dial, result });
             }
@@ -225,7 +230,11 @@ impl World {
     }
 
     pub(super) fn run_ms(&mut self, millis: u64) {
-        let end = self.now + Duration::from_millis(millis);
+        self.run_us(millis * 1000);
+    }
+
+    pub(super) fn run_us(&mut self, micros: u64) {
+        let end = self.now + Duration::from_micros(micros);
         loop {
             let timer = self.processes.iter().filter_map(|(at, p)| Some((p.gossip.deadline()?, *at))).min();
             let arrival = self.arrivals.first_key_value().map(|((at, _), _)| *at);

@@ -41,6 +41,9 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
         }
         let took = clock::now().since(start);
         handle.meter.counted(agent.counts());
+        if let deferred @ 1.. = agent.take_deferred_count() {
+            handle.meter.count_each(Metric::ListDeferred, deferred);
+        }
         if took > SLOW_TURN {
             handle.meter.count(Metric::SlowTurn, 1);
             tracing::debug!(?took, effects = effect_count, "a slow turn");

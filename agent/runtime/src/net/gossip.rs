@@ -32,7 +32,8 @@ pub async fn exchange(
         let mut stream = super::dial::member(source, to).await?;
         connected();
         write_frame(&mut stream, body).await?;
-        read_frame(&mut stream).await
+        let length = read_length(&mut stream).await?;
+        read_body(&mut stream, length).await
     };
     match tokio::time::timeout(timeout, round_trip).await {
         Ok(Ok(response)) => Ok(response),
@@ -42,11 +43,13 @@ pub async fn exchange(
     }
 }
 
-pub(crate) async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {
+/// Reads the start of a frame: the length of its body.
+pub(crate) async fn read_length(stream: &mut TcpStream) -> io::Result<u32> {
     let length = stream.read_u32().await?;
-    if length > BODY_MAX {
-        return Err(io::ErrorKind::InvalidData.into());
-    }
+    if length > BODY_MAX { Err(io::ErrorKind::InvalidData.into()) } else { Ok(length) }
+}
+
+pub(crate) async fn read_body(stream: &mut TcpStream, length: u32) -> io::Result<Bytes> {
     // Grows with the bytes that arrive: a claimed length alone allocates nothing.
     let mut body = Vec::new();
     stream.take(u64::from(length)).read_to_end(&mut body).await?;

@@ -3,11 +3,12 @@
 use crate::driver::gossip::{PendingResponses, Pool};
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
-use crate::net::gossip::{TIMEOUT, read_frame, write_frame};
+use crate::net::gossip::{TIMEOUT, read_body, read_length, write_frame};
 use crate::net::listener;
 use crate::os::task;
 use crate::telemetry::meter::Metric;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use std::io;
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -15,8 +16,18 @@ use tokio::sync::Semaphore;
 
 /// Maximum number of requests served at the same time.
 const REQUESTS_MAX: usize = 256;
+/// Maximum size of the lists of members that are being received, and of those that are being sent.
+const LIST_BYTES_MAX: usize = 32 << 20;
+/// Bodies up to this size do not count as lists, so that probes and joins never wait for those.
+const SHORT_BODY_MAX: u32 = 64 << 10;
 /// Longer than any packet that lictor sends, so that foreign ones are recognised by their length.
 const PACKET_MAX: usize = 2048;
+
+/// The bytes that are left for lists, in each direction.
+struct ListMemory {
+    requests: Semaphore,
+    responses: Semaphore,
+}
 
 /// Passes every packet to the agent.
 pub async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
@@ -41,29 +52,57 @@ pub async fn serve(listener: TcpListener, handle: Arc<Handle>, responses: Arc<Pe
 
 pub(crate) async fn serve_in(pool: Pool, listener: TcpListener, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
     let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let memory =
+        Arc::new(ListMemory { requests: Semaphore::new(LIST_BYTES_MAX), responses: Semaphore::new(LIST_BYTES_MAX) });
     loop {
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         let (stream, _) = listener::next(|| listener.accept()).await;
         handle.meter.count(Metric::TcpAccept, 1);
         let handle = Arc::clone(&handle);
         let responses = Arc::clone(&responses);
+        let memory = Arc::clone(&memory);
         task::spawn(async move {
-            let _ = tokio::time::timeout(TIMEOUT, request(pool, stream, &handle, &responses)).await;
+            let ticket = handle.ticket();
+            let served = request(pool, stream, ticket, &handle, &responses, &memory);
+            let _ = tokio::time::timeout(TIMEOUT, served).await;
+            responses.remove(ticket);
             drop(slot);
         });
     }
 }
 
-async fn request(pool: Pool, mut stream: TcpStream, handle: &Handle, responses: &PendingResponses) -> io::Result<()> {
-    let body = read_frame(&mut stream).await?;
-    let ticket = handle.ticket();
-    let response = responses.register(ticket);
-    if handle.mailbox.push(Lane::Gossip, pool.request(ticket, body)).is_ok()
-        && let Ok(Ok(response)) = tokio::time::timeout(TIMEOUT, response).await
-    {
-        handle.meter.count(Metric::TcpSent, response.len());
-        write_frame(&mut stream, &response).await?;
+async fn request(
+    pool: Pool,
+    mut stream: TcpStream,
+    ticket: u64,
+    handle: &Handle,
+    responses: &PendingResponses,
+    memory: &ListMemory,
+) -> io::Result<()> {
+    let length = read_length(&mut stream).await?;
+    let received = memory.requests.acquire_many(list_bytes(length)).await.map_err(io::Error::other)?;
+    let body = read_body(&mut stream, length).await?;
+    if is_closed(&stream) {
+        return Ok(());
     }
-    responses.remove(ticket);
-    Ok(())
+    let response = responses.register(ticket);
+    if handle.mailbox.push(Lane::Gossip, pool.request(ticket, body)).is_err() {
+        return Ok(());
+    }
+    let response = response.await.map_err(io::Error::other)?;
+    drop(received);
+    let length = u32::try_from(response.len()).map_err(io::Error::other)?;
+    // To wait for room would hold the memory as well. The caller tries again.
+    let _sent = memory.responses.try_acquire_many(list_bytes(length)).map_err(io::Error::other)?;
+    handle.meter.count(Metric::TcpSent, response.len());
+    write_frame(&mut stream, &response).await
+}
+
+const fn list_bytes(length: u32) -> u32 {
+    if length > SHORT_BODY_MAX { length } else { 0 }
+}
+
+/// Whether the caller has given up, as it may have while its connection waited to be accepted.
+fn is_closed(stream: &TcpStream) -> bool {
+    matches!(stream.peek(&mut [0]).now_or_never(), Some(Ok(0) | Err(_)))
 }

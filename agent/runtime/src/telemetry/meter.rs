@@ -87,6 +87,8 @@ pub enum Metric {
     ToWatchers,
     /// An xDS stream has begun: ms until its first response.
     XdsStreamStart,
+    /// A join or a push/pull was told to wait, because lists of members have used up their share of the time.
+    ListDeferred,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +99,7 @@ enum Kind {
 }
 
 /// Every event, in the order of the enum, with the name of its metric.
-const METRICS: [(Metric, Kind, &str); 38] = [
+const METRICS: [(Metric, Kind, &str); 39] = [
     (Metric::KvApply, Kind::Timer, "kvs.apply"),
     (Metric::TxnApply, Kind::Timer, "txn.apply"),
     (Metric::CatalogRegister, Kind::Timer, "catalog.register"),
@@ -136,6 +138,7 @@ const METRICS: [(Metric, Kind, &str); 38] = [
     (Metric::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
     (Metric::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
     (Metric::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
+    (Metric::ListDeferred, Kind::Counter, "lictor.gossip.requests_deferred"),
 ];
 
 /// Events whose durations are also shown as histograms.
