@@ -8,7 +8,8 @@
 //! At most [`IN_FLIGHT_MAX`] pushes are under way. Services wait until the catalog has the node, which their tokens
 //! may not create.
 //!
-//! Every failure has the same remedy: a full sync after a short backoff.
+//! Every failure leads to a full sync after a backoff. Pushes do not wait for that: overloaded servers serve its read
+//! last, and changes of health first. So a push without a result is also repeated by itself.
 
 mod compare;
 mod coordinate;
@@ -20,12 +21,13 @@ mod retry;
 
 use super::credential::Credential;
 use super::state::{Key, Local};
+use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::Command;
 use lictor_catalog::{Coordinate, Refusal, Store};
 use remote::RemoteState;
-use retry::{FailureLog, Retries};
+use retry::{FailedPushes, FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -34,12 +36,11 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 32;
 /// Maximum backoff after a request that no leader answered; longer in large clusters.
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Minimum delay of the full sync after a server has appeared. As much again is added as jitter.
+/// Minimum delay of the full sync after a server has appeared. As much again is added as jitter, and more in
+/// large clusters.
 const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it is considered lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Size of a cluster up to which every member runs a full sync each minute.
-const SCALE_THRESHOLD: usize = 128;
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -161,6 +162,9 @@ pub struct Sync {
     denied: BTreeMap<Unit, Vec<Credential>>,
     refusals: BTreeMap<Unit, LastRefusal>,
     retries: Retries,
+    failed_pushes: FailedPushes,
+    /// `remote` is known to be missing or wrong, so changes may depend on the next read.
+    needs_read: bool,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
     coordinate: Option<Coordinate>,
@@ -211,6 +215,8 @@ impl Sync {
             denied: BTreeMap::new(),
             refusals: BTreeMap::new(),
             retries: Retries::default(),
+            failed_pushes: FailedPushes::default(),
+            needs_read: true,
             failures: FailureLog::default(),
             coordinate: None,
             next_coordinate_sync: None,
@@ -238,6 +244,7 @@ impl Sync {
         self.fingerprint = None;
         self.fetch = None;
         self.trust_writes_until = now;
+        self.needs_read = true;
         self.retries = Retries::default();
         for push in self.pushes.values_mut() {
             push.outdated = true;
@@ -260,7 +267,7 @@ impl Sync {
 
     /// A server appeared: what failed without one may work now.
     pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
-        self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY));
+        self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY * stretch(self.members)));
     }
 
     /// Records when a change of this service was requested, for the metric of how long it takes to sync.
@@ -278,14 +285,13 @@ impl Sync {
         let is_overdue = |since: Instant| now.since(since) >= RESPONSE_TIMEOUT;
         if self.fetch.is_some_and(|(_, since)| is_overdue(since)) {
             self.fetch = None;
-            self.retry(now, FAILED_BACKOFF_MAX, rng);
+            self.retry_unanswered(now, rng);
         }
-        let lost: Vec<SyncTicket> =
-            self.pushes.iter().filter(|(_, push)| is_overdue(push.since)).map(|(ticket, _)| *ticket).collect();
-        for ticket in lost {
-            self.pushes.remove(&ticket);
-            self.retry(now, FAILED_BACKOFF_MAX, rng);
+        let lost: Vec<_> = self.pushes.extract_if(.., |_, push| is_overdue(push.since)).collect();
+        for (_, push) in lost {
+            self.push_unanswered(now, push.unit, push.command, rng);
         }
+        self.dirty.extend(self.failed_pushes.take_due(now, self.members, rng));
         while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
             let (_, (service, check)) =
                 self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
@@ -308,11 +314,14 @@ impl Sync {
         let fetch = self.fetch.map(|(_, since)| since + RESPONSE_TIMEOUT);
         let push = self.pushes.values().map(|push| push.since + RESPONSE_TIMEOUT).min();
         let output = self.delayed_outputs.order.first().map(|(until, _)| *until);
-        [full, fetch, push, output, self.next_coordinate_sync].into_iter().flatten().min()
+        [full, fetch, push, output, self.failed_pushes.deadline(), self.next_coordinate_sync]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) have yet to reach the catalog.
-    /// A push that was refused or failed is ignored, since it is not repeated before the next full sync.
+    /// A push that was refused or failed is ignored until it is repeated.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
@@ -320,9 +329,16 @@ impl Sync {
 
     /// Schedules a full sync after a backoff.
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
-        if let Some(delay) = self.retries.fail(backoff_max * interval_factor(self.members), rng) {
+        if let Some(delay) = self.retries.fail(backoff_max, self.members, rng) {
             self.schedule_full_sync(now + delay);
         }
+    }
+
+    /// Schedules a full sync after a request that no leader answered. All agents may have that problem, so in a large
+    /// cluster those that can do without the read wait longer.
+    fn retry_unanswered(&mut self, now: Instant, rng: &mut Rng) {
+        let factor = if self.needs_read { 1 } else { stretch(self.members) };
+        self.retry(now, FAILED_BACKOFF_MAX * factor, rng);
     }
 
     fn next_ticket(&mut self) -> SyncTicket {
@@ -392,28 +408,6 @@ impl fmt::Display for Unit {
             Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
             Self::Service(key) => write!(f, "service {key:?}"),
             Self::Coordinate => f.write_str("the node's coordinate"),
-        }
-    }
-}
-
-/// 1 up to 128 members, then one more for each doubling, so that the servers' work per minute stays bounded (Consul's
-/// rule).
-fn interval_factor(members: usize) -> u32 {
-    match members {
-        0..=SCALE_THRESHOLD => 1,
-        // The ceiling of log2(members / 128), plus one.
-        _ => (members - 1).ilog2() - SCALE_THRESHOLD.ilog2() + 2,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::interval_factor;
-
-    #[test]
-    fn big_clusters_sync_more_rarely() {
-        for (members, factor) in [(1, 1), (128, 1), (129, 2), (256, 2), (257, 3), (512, 3), (513, 4), (8192, 7)] {
-            assert_eq!(interval_factor(members), factor, "{members}");
         }
     }
 }

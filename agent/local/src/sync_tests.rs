@@ -1,4 +1,5 @@
 mod acl;
+mod overload;
 
 use super::sync::IN_FLIGHT_MAX;
 use super::*;
@@ -30,6 +31,8 @@ struct Bench {
     tokens: Option<acl::Tokens>,
     warnings: Vec<String>,
     down: bool,
+    /// Reads are refused, and writes are served.
+    overloaded: bool,
     /// The agent may not read its node.
     blind: bool,
 }
@@ -51,6 +54,7 @@ impl Bench {
             tokens: None,
             warnings: Vec::new(),
             down: false,
+            overloaded: false,
             blind: false,
         }
     }
@@ -68,7 +72,7 @@ impl Bench {
                         self.fetches += 1;
                         let part = self.store.part(&Scope::Node(self.local.node().name.to_string()));
                         let part = if self.blind { Store::default() } else { part };
-                        let rows = if self.down {
+                        let rows = if self.down || self.overloaded {
                             Err(SyncError::Failed("no leader".into()))
                         } else if known.is_some() && part.fingerprint() == known {
                             self.spared += 1;

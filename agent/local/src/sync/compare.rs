@@ -2,9 +2,10 @@
 
 use super::diff::ServiceDiff;
 use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node};
-use super::{Sync, Unit, interval_factor};
+use super::{Sync, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
+use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
@@ -58,6 +59,7 @@ impl Sync {
                 for check in local.checks_of(key) {
                     let local_row = &local.checks[check];
                     let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+                    let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains(check));
                     if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
                         changed_checks.push(local_row);
                     }
@@ -101,7 +103,7 @@ impl Sync {
                 let delay = match local_row.status {
                     Status::Passing => delay,
                     // Operators need the reason of a failure soon.
-                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * interval_factor(self.members)),
+                    _ => delay.min(FAILURE_OUTPUT_DELAY_MAX * stretch(self.members)),
                 };
                 self.delayed_outputs.insert(key, now + delay);
                 false

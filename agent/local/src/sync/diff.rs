@@ -44,7 +44,9 @@ impl ServiceDiff<'_> {
             Some(remote_row) if remote_row.name != local_row.name => {
                 self.register_service(local_row).or_else(|| self.remove_service())
             }
-            Some(remote_row) if !same_service(&local_row, remote_row) => {
+            Some(remote_row)
+                if !same_service(&local_row, remote_row) || self.remote.unconfirmed_services.contains(self.key) =>
+            {
                 self.register_service(local_row).or_else(|| self.update_checks())
             }
             Some(_) if self.changed_checks.is_empty() => self.remove_extra_check(),

@@ -1,8 +1,9 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
 use super::remote::RemoteState;
-use super::{FAILED_BACKOFF_MAX, FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit, interval_factor};
+use super::{FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::state::{Key, Local};
+use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::sync::Arc;
@@ -49,18 +50,19 @@ impl Sync {
                     FetchResult::Unchanged => self.remote.take().unwrap_or_default(),
                 };
                 self.replace_remote(remote, local);
+                self.needs_read = false;
                 self.denied.clear();
                 for refusal in self.refusals.values_mut() {
                     refusal.has_recurred = false;
                 }
                 self.failures.rotate();
-                let interval = FULL_SYNC_INTERVAL * interval_factor(self.members);
+                let interval = FULL_SYNC_INTERVAL * stretch(self.members);
                 self.schedule_full_sync(now + interval + rng.span(interval));
             }
             Err(error) => {
                 let message = format!("anti-entropy could not read the catalog: {error}");
                 effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
-                self.retry(now, FAILED_BACKOFF_MAX, rng);
+                self.retry_unanswered(now, rng);
             }
         }
         self.advance(now, local, rng, effects);

@@ -1,8 +1,9 @@
 //! Writes to the catalog: those that clients submit, and the results of all.
 
-use super::{FAILED_BACKOFF_MAX, IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
+use super::{IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
+use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister};
@@ -68,6 +69,7 @@ impl Sync {
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
                 // The unit may need more writes, or have changed meanwhile.
                 self.dirty.insert(push.unit);
+                self.dirty.extend(self.failed_pushes.take_all());
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
                 self.record_push(push.command);
             }
@@ -100,18 +102,43 @@ impl Sync {
         }
     }
 
+    /// Schedules the retry of a push that the catalog may or may not have applied.
+    pub(super) fn push_unanswered(&mut self, now: Instant, unit: Unit, command: Command, rng: &mut Rng) {
+        // Overloaded servers refuse coordinates first, and the next one is due soon enough.
+        if unit == Unit::Coordinate {
+            return;
+        }
+        if let (Unit::Service(_), Some(remote)) = (&unit, &mut self.remote) {
+            remote.apply_unconfirmed(command);
+        }
+        self.fingerprint = None;
+        self.failed_pushes.insert(now, unit, self.members, rng);
+        self.retry_unanswered(now, rng);
+    }
+
+    /// Schedules the read that may explain a refusal, even if an earlier failure has set a long backoff.
+    fn push_refused(&mut self, now: Instant, rng: &mut Rng) {
+        self.needs_read = true;
+        self.retry(now, REFUSED_BACKOFF_MAX, rng);
+        self.schedule_full_sync(now + REFUSED_BACKOFF_MAX * stretch(self.members));
+    }
+
     /// Schedules the retry of a push, and returns the message for the log.
     fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
-        let Push { unit, credential, .. } = push;
-        let (backoff_max, message) = match error {
-            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
+        let Push { unit, command, credential, .. } = push;
+        let message = match error {
+            SyncError::Failed(_) => {
+                self.push_unanswered(now, unit, command, rng);
+                format!("to the catalog: {error}")
+            }
             SyncError::Refused(_) => {
                 let message = format!("{unit}: {error}");
                 // The node is only refused for its name or id, which gossip reports.
                 if matches!(unit, Unit::Service(_)) {
                     self.refusals.insert(unit, LastRefusal { message: message.clone(), has_recurred: true });
                 }
-                (REFUSED_BACKOFF_MAX, message)
+                self.push_refused(now, rng);
+                message
             }
             SyncError::Denied(_) => {
                 let message = format!("{unit}: {error}; the token is set by {}", credential.source());
@@ -119,10 +146,10 @@ impl Sync {
                 self.denied.entry(unit.clone()).or_default().push(credential);
                 self.refusals.insert(unit.clone(), LastRefusal { message: message.clone(), has_recurred: true });
                 self.dirty.insert(unit);
-                (REFUSED_BACKOFF_MAX, message)
+                self.push_refused(now, rng);
+                message
             }
         };
-        self.retry(now, backoff_max, rng);
         format!("anti-entropy could not write {message}")
     }
 

@@ -7,7 +7,7 @@ use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{Extension, ServiceId, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Store};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The rows of one node.
@@ -19,6 +19,9 @@ pub(super) struct RemoteState {
     pub(super) checks: BTreeMap<(Key, Key), Arc<Check>>,
     /// The service of each check.
     owners: BTreeMap<Key, Key>,
+    /// Rows that a write without a result may have changed. They are written or removed again.
+    pub(super) unconfirmed_services: BTreeSet<Key>,
+    pub(super) unconfirmed_checks: BTreeSet<Key>,
     pub(super) coordinate: Option<Coordinate>,
     /// Whether the catalog takes services with named ports.
     supports_ports: bool,
@@ -34,6 +37,8 @@ impl RemoteState {
                 .map(|row| ((row.service_id.folded(), row.id.folded()), Arc::clone(row)))
                 .collect(),
             owners: store.checks_of(node).map(|row| (row.id.folded(), row.service_id.folded())).collect(),
+            unconfirmed_services: BTreeSet::new(),
+            unconfirmed_checks: BTreeSet::new(),
             coordinate: store.coordinate(node).map(|row| row.coordinate),
             supports_ports: store.feature_level() >= 2,
         }
@@ -78,6 +83,7 @@ impl RemoteState {
                     self.node = Some(Arc::new(node));
                 }
                 if let Some(service) = service {
+                    self.unconfirmed_services.remove(&service.id.folded());
                     self.services.insert(service.id.folded(), Arc::new(service));
                 }
                 for check in checks {
@@ -88,6 +94,7 @@ impl RemoteState {
             Command::Deregister(Deregister::Service(_, id)) => {
                 let key = id.folded();
                 self.services.remove(&key);
+                self.unconfirmed_services.remove(&key);
                 let checks: Vec<Key> = self.checks_of(&key).map(|(check, _)| Arc::clone(check)).collect();
                 for check in &checks {
                     self.remove_check(check);
@@ -96,6 +103,23 @@ impl RemoteState {
             Command::Deregister(Deregister::Check(_, id)) => self.remove_check(&id.folded()),
             Command::Coordinate(update) => self.coordinate = Some(update.coordinate),
             // Anti-entropy writes nothing else.
+            _ => {}
+        }
+    }
+
+    /// Records a write of a service or its checks that the catalog may have applied. Its rows may exist either way.
+    pub(super) fn apply_unconfirmed(&mut self, command: Command) {
+        match command {
+            Command::Register(register) => {
+                let service = register.service.as_ref().map(|service| service.id.folded());
+                let checks: Vec<Key> = register.checks.iter().map(|check| check.id.folded()).collect();
+                self.apply(Command::Register(register));
+                self.unconfirmed_services.extend(service);
+                self.unconfirmed_checks.extend(checks);
+            }
+            Command::Deregister(Deregister::Service(_, id)) => self.unconfirmed_services.extend([id.folded()]),
+            Command::Deregister(Deregister::Check(_, id)) => self.unconfirmed_checks.extend([id.folded()]),
+            // The next read shows what became of a drain.
             _ => {}
         }
     }
@@ -109,6 +133,7 @@ impl RemoteState {
     }
 
     fn remove_check(&mut self, check: &Key) {
+        self.unconfirmed_checks.remove(check);
         if let Some(service) = self.owners.remove(check) {
             self.checks.remove(&(service, Arc::clone(check)));
         }

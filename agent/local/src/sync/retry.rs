@@ -1,12 +1,13 @@
 //! When anti-entropy retries after a failure, and which failures it logs.
 
-use lictor_base::backoff::Backoff;
+use super::{FAILED_BACKOFF_MAX, Unit};
+use lictor_base::backoff::{Backoff, stretch};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Delay of the second retry. The first is immediate, since a fresh read usually explains the failure.
+/// Delay of the second retry. In a small cluster the first is immediate, since a fresh read usually explains the failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// How long a failure must last to be logged.
 const LOG_AFTER: Duration = Duration::from_secs(1);
@@ -23,16 +24,16 @@ pub(super) struct Retries {
 
 impl Retries {
     /// Records a failure. Returns the delay until the next attempt, unless that is already scheduled.
-    pub(super) fn fail(&mut self, max: Duration, rng: &mut Rng) -> Option<Duration> {
+    pub(super) fn fail(&mut self, max: Duration, members: usize, rng: &mut Rng) -> Option<Duration> {
         if std::mem::replace(&mut self.attempt_failed, true) {
             return None;
         }
         let Some(backoff) = &mut self.backoff else {
             self.backoff = Some(Backoff::new(BACKOFF_MIN, max));
-            return Some(Duration::ZERO);
+            return Some(rng.span(FAILED_BACKOFF_MAX * (stretch(members) - 1)));
         };
         backoff.set_max(max);
-        Some(backoff.delay(rng))
+        Some(backoff.stretched_delay(members, rng))
     }
 
     pub(super) const fn begin_attempt(&mut self) {
@@ -44,6 +45,47 @@ impl Retries {
         if !self.attempt_failed {
             self.backoff = None;
         }
+    }
+}
+
+/// The units whose push had no result. They are repeated one at a time until a push succeeds, so that the rate of
+/// retries does not grow with the number of services.
+#[derive(Debug, Default)]
+pub(super) struct FailedPushes {
+    units: VecDeque<Unit>,
+    /// `None` until the first failure.
+    backoff: Option<Backoff>,
+    next_retry: Instant,
+}
+
+impl FailedPushes {
+    pub(super) fn insert(&mut self, now: Instant, unit: Unit, members: usize, rng: &mut Rng) {
+        if self.units.is_empty() && self.next_retry <= now {
+            self.postpone(now, members, rng);
+        }
+        if !self.units.contains(&unit) {
+            self.units.push_back(unit);
+        }
+    }
+
+    fn postpone(&mut self, now: Instant, members: usize, rng: &mut Rng) {
+        let backoff = self.backoff.get_or_insert(Backoff::new(BACKOFF_MIN, FAILED_BACKOFF_MAX));
+        self.next_retry = now + backoff.stretched_delay(members, rng);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.units.is_empty()).then_some(self.next_retry)
+    }
+
+    pub(super) fn take_due(&mut self, now: Instant, members: usize, rng: &mut Rng) -> Option<Unit> {
+        self.deadline().filter(|at| *at <= now)?;
+        self.postpone(now, members, rng);
+        self.units.pop_front()
+    }
+
+    /// A push has succeeded, so all are due.
+    pub(super) fn take_all(&mut self) -> VecDeque<Unit> {
+        std::mem::take(self).units
     }
 }
 
