@@ -4,10 +4,10 @@
 //! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so
 //! that a restore or a restart needs no special case.
 
+use super::announcement::Announcement;
 use super::{LOG, date};
 use crate::acl::TokenError;
 use crate::authorize::{self, Submitter};
-use crate::call::AgentAction;
 use crate::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use crate::forward::{self, status};
 use crate::host::{Host, sleep};
@@ -18,11 +18,12 @@ use crate::rpc::Failed;
 use crate::rpc::status::{Digest, ServerStatus};
 use crate::wan;
 use futures_util::future::{join, join_all};
+use lictor_base::backoff::stretch;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::{Answer, PushResult};
+use lictor_core::effect::PushResult;
 use lictor_core::view::View;
 use lictor_gossip::Member;
 use lictor_local::Credential;
@@ -40,12 +41,15 @@ const HEALTHY_INTERVALS: u32 = 5;
 /// A client agent that has no problem and reaches a leader waits longer in a larger cluster.
 const QUIET_PER_MEMBER: Duration = Duration::from_millis(500);
 const QUIET_MAX: Duration = Duration::from_secs(60);
+/// All client agents may find the same problem. Beyond a small cluster, their writes and their repeated examinations
+/// are spread over this time for each member.
+const SPREAD_PER_MEMBER: Duration = Duration::from_millis(20);
+const SPREAD_MAX: Duration = Duration::from_secs(60);
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 const SERVERS_MAX: usize = 7;
 /// More would not fit into a condition.
 const SYNCS_MAX: usize = 32;
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than an election in the primary datacenter.
 const REPLICATION_LAG_MAX: Duration = Duration::from_secs(15);
 /// An error that lasts is repeated within this time.
@@ -65,7 +69,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
 ) {
     sleep(host, FIRST_DELAY).await;
     let local = async {
-        let mut announced = String::new();
+        let mut announcement = Announcement::default();
         loop {
             conditions.set(Source::Machine, machine().await, host.now());
             if let Some(found) = examine_tokens(host).await {
@@ -84,22 +88,11 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
-            announce(host, conditions, &mut announced).await;
+            announcement.update(host, conditions, INTERVAL).await;
             sleep(host, host.now().until_tick(INTERVAL)).await;
         }
     };
     join(local, examine_and_report(host, conditions)).await;
-}
-
-/// Updates the gossip tag, if there are other members to read it.
-async fn announce<H: Host>(host: &H, conditions: &Conditions, announced: &mut String) {
-    let has_others = host.local().members.len() > 1;
-    let tag = if has_others { conditions::tag(&conditions.active(host.now())) } else { String::new() };
-    if tag != *announced
-        && host.act(AgentAction::AnnounceConditions(tag.clone()), host.now() + TIMEOUT).await == Answer::Done
-    {
-        *announced = tag;
-    }
 }
 
 /// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
@@ -252,6 +245,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
             quiet_until = host.now();
         }
+        let mut has_problem = false;
         if intervals_left == 0 && host.now() >= quiet_until {
             let (found, digest) = examine_servers(host).await;
             let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
@@ -262,6 +256,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             if is_settled && !is_skewed {
                 crate::cache::reads::remove_expired(host);
             }
+            has_problem = !is_settled;
             stored = digest;
             intervals_left = if is_settled { HEALTHY_INTERVALS } else { 1 };
             let is_quiet = found.is_empty() && !host.facts().config.server;
@@ -272,15 +267,33 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         if let Some(digest) = stored {
             stored = report(host, conditions, digest).await;
         }
+        if has_problem {
+            spread(host).await;
+        }
         intervals_left = intervals_left.saturating_sub(1);
         sleep(host, host.now().until_tick(INTERVAL.max(INTERVAL_PER_MEMBER * members))).await;
     }
 }
 
+/// Makes a client agent in a large cluster wait for a random time.
+async fn spread<H: Host>(host: &H) {
+    let members = host.local().members.len();
+    if !host.facts().config.server && stretch(members) > 1 {
+        let window = SPREAD_MAX.min(SPREAD_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX));
+        sleep(host, host.rng().span(window)).await;
+    }
+}
+
 /// Writes the conditions if they differ from the `stored` ones. Returns what is stored now, if that is known.
 async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> Option<Digest> {
-    let active = conditions.active(host.now()).into_iter().filter(|active| !isolates(active.kind));
-    let conditions: Vec<Condition> = active.map(|active| active.condition).collect();
+    let current = || {
+        let active = conditions.active(host.now()).into_iter().filter(|active| !isolates(active.kind));
+        Vec::from_iter(active.map(|active| active.condition))
+    };
+    if Digest::of(&current()) != stored {
+        spread(host).await;
+    }
+    let conditions = current();
     let digest = Digest::of(&conditions);
     if digest == stored {
         return Some(stored);

@@ -4,6 +4,7 @@ use crate::host::{ClusterMember, Host, sleep, unless};
 use crate::state::signal::Signal;
 use crate::wan;
 use futures_util::future::join;
+use lictor_base::backoff::Backoff;
 use lictor_base::redact;
 use lictor_config::WanConfig;
 use lictor_core::act::AgentAction;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 /// Operators filter these lines by the module `agent.forward`.
 const LOG: &str = "lictor_api::forward::join";
-/// The first delay after the start. Delays double up to `retry_interval`.
+/// The first delay after the start. Delays double up to `retry_interval`, and are stretched in a large pool.
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The first delay after a loss, which all members notice together.
 const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
@@ -43,6 +44,9 @@ trait Pool: Sync {
 
     fn needs_attempt(&self) -> bool;
 
+    /// How many agents may be making the same attempts.
+    fn size(&self) -> usize;
+
     /// Whether the agent has been in it since its start.
     fn has_joined(&self) -> bool;
 
@@ -54,23 +58,25 @@ trait Pool: Sync {
 async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> String {
     let start = host.now();
     let interval = interval.max(FIRST_DELAY);
-    let mut delay = FIRST_DELAY;
+    let mut backoff = Backoff::new(FIRST_DELAY, interval);
     loop {
         while pool.needs_attempt() {
-            let next = host.now() + delay + host.rng().span(delay / 4);
+            let size = pool.size();
+            let delay = backoff.stretched_delay(size, &mut host.rng());
+            let next = host.now() + delay;
             if let Err(problem) = pool.attempt().await {
                 if retry_max > 0 && !pool.has_joined() && host.now().since(start) >= interval.saturating_mul(retry_max)
                 {
                     return problem;
                 }
-                tracing::warn!(target: LOG, "{}join failed, trying again in {delay:?}: {problem}", P::PREFIX);
+                tracing::warn!(target: LOG, "{}join failed, trying again in {delay:.1?}: {problem}", P::PREFIX);
             }
             unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
-            delay = (delay * 2).min(interval);
         }
         until(host, interval, || pool.needs_attempt()).await;
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
+        let delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
+        backoff = Backoff::new(delay, interval);
         sleep(host, host.rng().span(delay)).await;
     }
 }
@@ -193,17 +199,20 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         }
     }
 
-    /// Each member responds with its whole list, so few are tried at first.
-    async fn try_remembered(&self) {
+    /// A member of an earlier release responds with its whole list, so few are tried at first. Returns the addresses
+    /// that were tried last.
+    async fn try_remembered(&self) -> Vec<SocketAddr> {
+        let mut tried = Vec::new();
         for sample in REMEMBERED_SAMPLES {
-            let mut missing = self.missing();
-            let are_few = missing.len() <= REMEMBERED_FEW;
-            missing.truncate(if are_few { REMEMBERED_FEW } else { sample });
-            self.rejoin(missing, "remembered members").await;
+            tried = self.missing();
+            let are_few = tried.len() <= REMEMBERED_FEW;
+            tried.truncate(if are_few { REMEMBERED_FEW } else { sample });
+            self.rejoin(tried.clone(), "remembered members").await;
             if are_few || self.knows_most() {
-                return;
+                break;
             }
         }
+        tried
     }
 }
 
@@ -215,6 +224,10 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
         let has_addresses = || !self.names.is_empty() || !self.last_servers().is_empty();
         let is_needed = !self.is_confirmed || !self.remembered.is_empty() || (self.lacks_servers() && has_addresses());
         is_needed && !self.host.local().members.iter().any(has_left)
+    }
+
+    fn size(&self) -> usize {
+        self.host.local().members.iter().filter(|member| member.is_live()).count().max(self.remembered.len())
     }
 
     fn has_joined(&self) -> bool {
@@ -235,12 +248,12 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
             // An agent that is moved to another cluster should not return to its old one first.
             let may_change = host.cluster().is_none();
             unless(sleep(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }), configured).await;
-            if host.facts().config.server || self.lacks_servers() {
-                self.try_remembered().await;
-            }
-            if self.lacks_servers() {
-                // Finds servers that were rebuilt and restored, however this agent had joined.
-                self.rejoin(self.last_servers(), "the last servers").await;
+            let needs_members = host.facts().config.server || self.lacks_servers();
+            let tried = if needs_members { self.try_remembered().await } else { Vec::new() };
+            // Finds servers that were rebuilt and restored, however this agent had joined. Gossip must try them together.
+            let servers = self.last_servers();
+            if self.lacks_servers() && !servers.iter().all(|server| tried.contains(server)) {
+                self.rejoin(servers, "the last servers").await;
             }
         })
         .await;
@@ -292,6 +305,10 @@ impl<H: Host> Pool for Wan<'_, H> {
         let live: BTreeSet<_> =
             servers().filter(|server| server.is_live()).map(|server| server.tags.get("dc")).collect();
         !self.has_joined || live.is_empty() || servers().any(|server| !live.contains(&server.tags.get("dc")))
+    }
+
+    fn size(&self) -> usize {
+        wan::federation(self.host).map_or(0, |federation| federation.status(self.host.now()).view.members.len())
     }
 
     fn has_joined(&self) -> bool {

@@ -5,6 +5,7 @@
 //! [`Task`] lists them.
 
 pub mod acl;
+mod announcement;
 pub mod ca;
 pub mod conditions;
 mod date;

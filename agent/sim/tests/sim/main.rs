@@ -20,5 +20,6 @@ mod provoke;
 mod rename;
 mod replay;
 mod snapshot;
+mod storm;
 mod tokens;
 mod wan;
