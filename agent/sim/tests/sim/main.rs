@@ -23,5 +23,6 @@ mod rename;
 mod replay;
 mod snapshot;
 mod starvation;
+mod storm;
 mod tokens;
 mod wan;
