@@ -3,6 +3,7 @@
 use super::host::SimHost;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
+use lictor_api::host::Host as _;
 use lictor_api::rpc::Failed;
 use lictor_base::sync::lock;
 use std::collections::BTreeMap;
@@ -67,7 +68,24 @@ impl SimHost {
         .await
     }
 
+    /// A client agent fails at once during the backoff after a failure.
     async fn open(&self, to: SocketAddr) -> Result<(), Failed> {
+        let known = self.state.servers();
+        if self.facts().config.server {
+            return self.greet(to).await;
+        }
+        if !known.may_connect(to, self.now()) {
+            return Err(Failed::NotSent);
+        }
+        let result = self.greet(to).await;
+        match result {
+            Err(Failed::NotSent | Failed::Lost) => known.connect_failed(to, self.now(), &mut self.rng()),
+            Ok(()) | Err(Failed::Refused(_)) => known.connected(to),
+        }
+        result
+    }
+
+    async fn greet(&self, to: SocketAddr) -> Result<(), Failed> {
         for step in [Request::Handshake, Request::Hello] {
             match self.exchange(to, step, Duration::from_nanos(CONNECT_TIMEOUT)).await {
                 Ok(_) => {}

@@ -313,6 +313,13 @@ impl Host for SimHost {
         }
     }
 
+    async fn yield_now(&self) {
+        // The end of a pause wakes the task behind all that is in the queue. Without costs, nothing is.
+        if self.pool.get().is_some() {
+            self.submit(TaskRequest::Pause(Duration::ZERO)).await;
+        }
+    }
+
     async fn write(&self, command: Command, deadline: Instant) -> Answer {
         self.submit_to_agent(TaskRequest::Write(command, deadline)).await
     }

@@ -8,10 +8,11 @@ use super::task::{Awaited, Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
+use lictor_api::admission;
 use lictor_api::cache::views;
-use lictor_api::host::Host as _;
 use lictor_api::port::{self, Endpoint};
 use lictor_api::rpc::{self, Answered, AskedCertificate, Failed, Submitted, wan};
+use lictor_api::state::admission::Class;
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -155,6 +156,14 @@ impl World {
         self.respond_to_connection(node, requester, Err(Failed::NotSent));
     }
 
+    pub(super) fn finish_handshake(&mut self, node: usize, requester: Requester, is_admitted: bool) {
+        if !is_admitted {
+            return self.refuse_connection(node, requester);
+        }
+        self.charge_handshake(node);
+        self.respond_to_connection(node, requester, Ok(Bytes::new()));
+    }
+
     fn respond_to_connection(&mut self, node: usize, requester: Requester, answer: Result<Bytes, Failed>) {
         if self.net.reaches(node, requester.node) {
             let latency = self.net.way(&mut self.rng);
@@ -176,8 +185,15 @@ impl World {
         let caller = self.caller(requester.node, node);
         match request {
             Request::Handshake => {
-                self.charge_handshake(node);
-                self.respond_to_connection(node, requester, Ok(Bytes::new()));
+                let client = Some(&self.nodes[requester.node]).filter(|from| !from.server).map(|from| from.ip);
+                // The task is the server's own, since nothing tells it that the client has given up.
+                self.spawn(node, Origin::Own, async move |host| {
+                    let is_admitted = match client {
+                        Some(ip) => admission::handshake(&*host, ip).await.is_ok(),
+                        None => true,
+                    };
+                    TaskOutput::Handshake { requester, is_admitted }
+                });
             }
             Request::Hello => {
                 self.charge(node, MESSAGE);
@@ -207,14 +223,12 @@ impl World {
                 }
                 self.spawn(node, Origin::Own, async move |host| {
                     let _counted = Arc::clone(&host.subscriptions);
-                    views::subscription(
-                        &*host,
-                        &token,
-                        views::Format::Deltas,
-                        |view| caller.status(&*host, view),
-                        pipes.accept(&host, client),
-                    )
-                    .await;
+                    let stream = pipes.accept(&host, client);
+                    // A refusal ends the stream.
+                    if admission::start(&*host, Class::Subscription, caller.name()).await.is_ok() {
+                        let status = |view: &_| caller.status(&*host, view);
+                        views::subscription(&*host, &token, views::Format::Deltas, status, stream).await;
+                    }
                     TaskOutput::Nothing
                 });
                 self.respond(node, requester, Ok(Bytes::new()));
@@ -225,8 +239,8 @@ impl World {
     pub(super) fn respond(&mut self, node: usize, requester: Requester, response: Result<Bytes, Failed>) {
         let latency = self.latency(node, Some(requester.node));
         if self.net.reaches(node, requester.node) {
-            if response.is_ok() && self.nodes[node].datacenter == self.nodes[requester.node].datacenter {
-                self.report_leader(node, requester.node);
+            if self.nodes[node].datacenter == self.nodes[requester.node].datacenter {
+                self.pass_headers(node, requester.node, response.is_ok());
             }
             let transfer = self.transfer_time(node, requester.node, response.as_ref().map_or(0, Bytes::len));
             let is_slow = transfer > 0 && self.nodes[requester.node].life == requester.life;
@@ -243,15 +257,17 @@ impl World {
         }
     }
 
-    /// Passes on the server's leader, as the header of a real response does.
-    fn report_leader(&self, server: usize, client: usize) {
+    /// Passes on the server's delay for retries, and with a success its leader, as the headers of a real response do.
+    fn pass_headers(&self, server: usize, client: usize, is_success: bool) {
         let address = self.nodes[server].rpc_address();
-        if let Some((server, client)) = self.process(server).zip(self.process(client)) {
-            let known = client.host.state.servers();
-            known.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc), client.host.now());
-            if let Some(delay) = server.host.state.admission().retry_after(server.host.now()) {
-                known.set_retry_after(delay, client.host.now());
-            }
+        let [server_now, client_now] = [server, client].map(|node| self.nodes[node].local_now(self.now));
+        let Some((server, client)) = self.process(server).zip(self.process(client)) else { return };
+        let known = client.host.state.servers();
+        if let Some(delay) = server.host.state.admission().retry_after(server_now) {
+            known.set_retry_after(delay, client_now);
+        }
+        if is_success {
+            known.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc), client_now);
         }
     }
 

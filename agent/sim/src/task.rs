@@ -45,6 +45,10 @@ pub(super) enum TaskOutput {
     /// A response that took no work.
     Unserved(Bytes),
     Refusal(String),
+    Handshake {
+        requester: Requester,
+        is_admitted: bool,
+    },
     Event(Box<Event>),
     /// The result of the probe with this number.
     Probe(usize, ProbeResult),
@@ -185,6 +189,9 @@ impl World {
             (Origin::Remote(requester), TaskOutput::Unserved(response)) => self.respond(node, requester, Ok(response)),
             (Origin::Remote(requester), TaskOutput::Refusal(why)) => {
                 self.respond(node, requester, Err(Failed::Refused(why)))
+            }
+            (_, TaskOutput::Handshake { requester, is_admitted }) => {
+                self.finish_handshake(node, requester, is_admitted)
             }
             (_, TaskOutput::Probe(number, result)) => self.probe_ended(number, result),
             (_, TaskOutput::Event(event)) => {
