@@ -43,6 +43,8 @@ mod node;
 mod production;
 #[cfg(test)]
 mod read_tests;
+#[cfg(test)]
+mod retry_tests;
 mod rpc;
 mod simulation;
 mod stream;

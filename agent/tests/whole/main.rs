@@ -55,6 +55,7 @@ mod narrow_tokens;
 mod neighbours;
 mod openapi;
 mod operate;
+mod overload;
 mod page;
 mod parts;
 mod port;

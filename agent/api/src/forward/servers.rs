@@ -34,7 +34,7 @@ pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<
 
 /// As [`servers`], with that of the subscription first: heartbeats show that it responds.
 pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
-    servers_from(host, host.state().and_then(|state| state.cache().lock().server))
+    servers_from(host, host.state().and_then(|state| state.cache().subscribed_server()))
 }
 
 /// As [`servers`], with the presumed leader first.

@@ -36,6 +36,12 @@ pub(crate) struct Heartbeat {
 impl RefUnwindSafe for Shared {}
 
 impl ClientCache {
+    /// The server of the subscription, if there is one.
+    #[doc(hidden)]
+    pub fn subscribed_server(&self) -> Option<SocketAddr> {
+        self.lock().server
+    }
+
     #[doc(hidden)]
     pub fn lock(&self) -> MutexGuard<'_, Entries> {
         lock(&self.0.entries)
