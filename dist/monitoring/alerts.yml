@@ -102,6 +102,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Failed instances stay in DNS for seconds. Agents do not reach the servers, or these are overloaded.
+      - alert: LictorServerOverloaded
+        expr: max_over_time(consul_lictor_condition{condition="overloaded"}[1m]) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Requests wait at {{ $labels.instance }}, or are refused. `lictor troubles` names the callers that cause it.'
       - alert: LictorAgentCutOff
         expr: consul_memberlist_health_score > 2
         for: 10m

@@ -195,6 +195,19 @@ tests:
             exp_annotations:
               summary: Failed instances stay in DNS for seconds. Agents do not reach the servers, or these are overloaded.
 
+  - name: an overload alerts, and a burst does not
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_condition{instance="s1", condition="overloaded"}', values: 1x5 }
+      - { series: 'consul_lictor_condition{instance="s2", condition="overloaded"}', values: _x4 1 stale }
+      - { series: 'consul_lictor_condition{instance="s3", condition="disk-low"}', values: 1x5 }
+    alert_rule_test:
+      - alertname: LictorServerOverloaded
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: s1, condition: overloaded }
+            exp_annotations: { summary: 'Requests wait at s1, or are refused. `lictor troubles` names the callers that cause it.' }
+
   - name: lasting problems of an agent name it
     interval: 1m
     input_series:
