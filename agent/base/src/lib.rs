@@ -15,7 +15,7 @@ pub mod malformed;
 pub mod metrics;
 pub mod nearest;
 pub mod origin;
-mod os;
+pub mod os;
 pub mod redact;
 pub mod rng;
 pub mod sync;

@@ -3,6 +3,7 @@
 
 use super::store::{Directory, DisplayPath, OpenError, io_error, segment_name};
 use crate::os;
+use lictor_base::os::{private_file_options, sync_directory};
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -25,7 +26,7 @@ impl FileBackend {
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         let refused = |cause| io_error(path, cause);
         let existed = path.try_exists().map_err(refused)?;
-        let file = os::private_file_options().read(true).write(true).create(true).truncate(false).open(path);
+        let file = private_file_options().read(true).write(true).create(true).truncate(false).open(path);
         let file = file.map_err(refused)?;
         let directory = directory(path);
         match file.try_lock() {
@@ -39,7 +40,7 @@ impl FileBackend {
             Err(TryLockError::Error(cause)) => return Err(refused(cause)),
         }
         if !existed {
-            os::sync_directory(directory).map_err(refused)?;
+            sync_directory(directory).map_err(refused)?;
         }
         Ok(Self { file })
     }
@@ -50,7 +51,7 @@ impl FileBackend {
 /// # Errors
 /// As [`FileBackend::open`].
 pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
-    let renamed = std::fs::rename(from, to).and_then(|()| os::sync_directory(directory(to)));
+    let renamed = std::fs::rename(from, to).and_then(|()| sync_directory(directory(to)));
     renamed.map_err(|cause| io_error(to, cause))
 }
 
@@ -122,10 +123,10 @@ impl Directory for FileDirectory {
 
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         self.remove(number)?;
-        let file = os::private_file_options().read(true).write(true).create_new(true).open(self.segment(number))?;
+        let file = private_file_options().read(true).write(true).create_new(true).open(self.segment(number))?;
         file.try_lock()?;
         file.sync_all()?;
-        os::sync_directory(&self.path)?;
+        sync_directory(&self.path)?;
         Ok(Box::new(FileBackend { file }))
     }
 
@@ -137,8 +138,7 @@ impl Directory for FileDirectory {
         if let Some(file) = self.watermark.get() {
             return os::write_all_at(file, content, 0);
         }
-        let file =
-            os::private_file_options().write(true).create(true).truncate(true).open(self.path.join(WATERMARK))?;
+        let file = private_file_options().write(true).create(true).truncate(true).open(self.path.join(WATERMARK))?;
         os::write_all_at(self.watermark.get_or_init(|| file), content, 0)
     }
 

@@ -1,16 +1,8 @@
 //! The file operations that differ between operating systems. No other module of this crate uses a Unix interface.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
-
-/// Options with which a newly created file is accessible only to its owner.
-pub(crate) fn private_file_options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600);
-    options
-}
+use std::os::unix::fs::FileExt as _;
 
 /// Fills `buffer` from this offset. Callers must not rely on the file's cursor, which some systems move.
 pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
@@ -20,11 +12,6 @@ pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::
 /// Writes all of `data` at this offset. Callers must not rely on the file's cursor, which some systems move.
 pub(crate) fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(data, offset)
-}
-
-/// Makes the creation and renaming of files in a directory durable.
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 /// Whether the system or the process may open no more files. There is no [`io::ErrorKind`] for that.

@@ -2,10 +2,10 @@
 
 use super::args::{flag_value, flag_values, is_on, text, texts};
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::os;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::ca::agents::{self, CaOptions, CertificateOptions, PemPair, SigningError};
 use lictor_base::cause::cause;
+use lictor_base::os;
 use lictor_config::flags::switch;
 use lictor_pki::PrivateKey;
 use lictor_runtime::os::clock;
@@ -166,7 +166,7 @@ fn free(files: [&str; 2]) -> Result<(), CommandError> {
 
 /// Writes a new file. One that is there stays as it is.
 pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), CommandError> {
-    let created = os::fs::options_with_mode(mode).write(true).create_new(true).open(path);
+    let created = os::options_with_mode(mode).write(true).create_new(true).open(path);
     let written = created.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| CommandError::Refused(format!("cannot write {}: {}", path.display(), cause(&error))))
 }

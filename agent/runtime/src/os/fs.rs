@@ -1,32 +1,12 @@
-//! Permissions of new files, syncing of directories, and free space.
+//! Permissions of log files, and free space.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use lictor_base::os::options_with_mode;
+use std::fs::OpenOptions;
 use std::path::Path;
-
-/// Options that create a file for its owner alone.
-pub(crate) fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600);
-    options
-}
 
 /// Options that create a file which the owner's group may read too, as log collectors need.
 pub(crate) fn group_readable_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o640);
-    options
-}
-
-/// Creates a directory and its missing parents, for their owner alone.
-pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-/// Makes the creation and renaming of a directory's entries survive a power failure.
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    options_with_mode(0o640)
 }
 
 /// What this process can still write to a file system.

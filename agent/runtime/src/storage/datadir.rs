@@ -18,7 +18,7 @@
 
 use super::peers::Peers;
 use crate::os::clock;
-use crate::os::fs::{create_private_directory, private_file, sync_directory};
+use lictor_base::os::{create_private_dir_all, private_file_options, sync_directory};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -94,7 +94,7 @@ impl DataDir {
             create_directory(&dir).map_err(io("create", &dir))?;
         }
         let lock_path = path.join(LOCK);
-        let lock = private_file().create(true).write(true).truncate(false).open(&lock_path);
+        let lock = private_file_options().create(true).write(true).truncate(false).open(&lock_path);
         let lock = lock.map_err(io("open", &lock_path))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -152,7 +152,7 @@ pub(super) fn has_content(path: &Path) -> bool {
 /// Creates a private directory and its parents, so that they survive a power failure.
 fn create_directory(path: &Path) -> io::Result<()> {
     let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
-    create_private_directory(path)?;
+    create_private_dir_all(path)?;
     missing.into_iter().try_for_each(|dir| match sync_directory(&dir.join("..")) {
         // A parent may be writable without being readable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
@@ -206,7 +206,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
     // A leftover may be a link, or readable by others.
     let _ = fs::remove_file(fresh);
-    let mut file = private_file().write(true).create_new(true).open(fresh)?;
+    let mut file = private_file_options().write(true).create_new(true).open(fresh)?;
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);

@@ -9,7 +9,7 @@
 //! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
 use super::datadir::{self, has_content};
-use crate::os::fs::private_file;
+use lictor_base::os::private_file_options;
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{FailureRecorder, OpenError, open_database};
 use lictor_local::Write;
@@ -164,7 +164,7 @@ fn read_copy(database: &Path) -> Option<u64> {
 
 /// Errors are ignored: a copy that lags behind is harmless.
 fn write_copy(database: &Path, commits: u64) {
-    let file = private_file().write(true).create(true).truncate(false).open(database.with_extension("commits"));
+    let file = private_file_options().write(true).create(true).truncate(false).open(database.with_extension("commits"));
     let _ = file.and_then(|mut file| file.write_all(&encode_copy(commits)));
 }
 

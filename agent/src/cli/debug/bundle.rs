@@ -1,10 +1,10 @@
 //! The directory of a recording, and the archive made from it. Only their owner can read them.
 
-use crate::cli::os;
 use crate::cli::verb::CommandError;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lictor_base::cause::cause;
+use lictor_base::os;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
@@ -44,7 +44,7 @@ impl Bundle {
         }
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
         let made = parent.map_or(Ok(()), fs::create_dir_all);
-        match made.and_then(|()| os::fs::create_private_dir(&directory)) {
+        match made.and_then(|()| os::create_private_dir(&directory)) {
             Ok(()) => Ok(Self { directory, name, archive }),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 Err(refused(format!("output directory already exists: {}", directory.display())))
@@ -69,7 +69,7 @@ impl Bundle {
     /// # Errors
     /// When it cannot be created.
     pub(super) fn file(&self, name: &str) -> io::Result<File> {
-        os::fs::private_options().write(true).create_new(true).open(self.directory.join(name))
+        os::private_file_options().write(true).create_new(true).open(self.directory.join(name))
     }
 
     /// If an archive is wanted, packs the directory into it, and removes the directory once the archive is safely on
@@ -86,12 +86,12 @@ impl Bundle {
             return Err(error);
         }
         let parent = archive.parent().filter(|parent| !parent.as_os_str().is_empty());
-        os::fs::Directory::open(parent.unwrap_or_else(|| Path::new(".")))?.sync()?;
+        os::sync_directory(parent.unwrap_or_else(|| Path::new(".")))?;
         fs::remove_dir_all(&self.directory)
     }
 
     fn pack(&self, path: &Path) -> io::Result<()> {
-        let file = os::fs::private_options().write(true).create(true).truncate(true).open(path)?;
+        let file = os::private_file_options().write(true).create(true).truncate(true).open(path)?;
         let mut tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         tar.append_dir_all(&self.name, &self.directory)?;
         tar.into_inner()?.finish()?.sync_all()

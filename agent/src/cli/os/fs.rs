@@ -1,37 +1,16 @@
-//! File permissions, ownership and durability. Modes are Unix permission bits.
+//! File permissions and ownership, and files without a name. Modes are Unix permission bits.
 
+use lictor_base::os::private_file_options;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::{AccessFlags, access};
-use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 /// The file that discards what is written to it.
 pub(crate) const NULL_DEVICE: &str = "/dev/null";
-
-/// Options with which a new file gets this mode.
-pub(crate) fn options_with_mode(mode: u32) -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(mode);
-    options
-}
-
-/// Options with which a new file is accessible only to its owner.
-pub(crate) fn private_options() -> OpenOptions {
-    options_with_mode(0o600)
-}
-
-/// Creates a directory that only its owner can access. Fails if it exists.
-pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
-    DirBuilder::new().mode(0o700).create(path)
-}
-
-/// Creates a directory and its parents, where they are missing, so that only their owner can access them.
-pub(crate) fn create_private_dir_all(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
 
 /// Fails unless this user may create files in the directory.
 pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
@@ -50,19 +29,6 @@ pub(crate) fn inherit_permissions(path: &Path, model: &Metadata, mode: u32) -> i
         _ => mode,
     };
     fs::set_permissions(path, Permissions::from_mode(mode))
-}
-
-/// A directory that is open in order to make changes to its entries durable.
-pub(crate) struct Directory(File);
-
-impl Directory {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        File::open(path).map(Self)
-    }
-
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.0.sync_all()
-    }
 }
 
 /// A file without a name, which passes a secret to a program that this process executes.
@@ -108,7 +74,7 @@ fn memory_file(_label: &str) -> io::Result<File> {
 fn unlinked_file(label: &str) -> io::Result<File> {
     let id = lictor_runtime::storage::datadir::random_uuid()?;
     let path = std::env::temp_dir().join(format!("{label}-{id}"));
-    let file = private_options().read(true).write(true).create_new(true).open(&path)?;
+    let file = private_file_options().read(true).write(true).create_new(true).open(&path)?;
     fs::remove_file(&path)?;
     Ok(file)
 }

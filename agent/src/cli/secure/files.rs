@@ -4,6 +4,7 @@ use crate::cli::os;
 use crate::cli::tls::create;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
+use lictor_base::os::create_private_dir_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -47,7 +48,7 @@ pub(super) fn json<T: Serialize>(value: &T) -> String {
 
 /// Creates a directory for its owner alone, unless it exists.
 pub(super) fn make_dir(dir: &Path) -> Result<(), CommandError> {
-    os::fs::create_private_dir_all(dir).map_err(cannot("make", dir))
+    create_private_dir_all(dir).map_err(cannot("make", dir))
 }
 
 /// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and

@@ -3,12 +3,12 @@
 use super::flags::{Flags, usage};
 use crate::cli::agent;
 use crate::cli::args::text;
-use crate::cli::os;
 use crate::cli::secure::invitation::Invitation;
 use crate::cli::verb::CommandError;
 use clap::Command;
 use clap::parser::ValueSource;
 use lictor_base::cause::cause;
+use lictor_base::os;
 use lictor_config::{Resolved, Sources, flags};
 use lictor_runtime::banner::own_address;
 use lictor_runtime::embedded::EmbeddedAgent;
@@ -131,7 +131,7 @@ impl TemporaryDir {
         let parent = std::env::temp_dir();
         let created = random_uuid().and_then(|id| {
             let path = parent.join(format!("lictor-sidecar-{id}"));
-            os::fs::create_private_dir(&path).map(|()| Self(path))
+            os::create_private_dir(&path).map(|()| Self(path))
         });
         created.map_err(|error| {
             let parent = parent.display();

@@ -1,10 +1,10 @@
 //! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
 
 use crate::cli::client::{Client, ClientError};
-use crate::cli::os;
 use crate::cli::progress::Progress;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
+use lictor_base::os;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
 use std::fs::{self, File};
@@ -50,14 +50,13 @@ impl UnverifiedFile {
         path.push(UNVERIFIED);
         // A leftover may be a link, or readable by others.
         let _ = fs::remove_file(&path);
-        let file = os::fs::private_options().read(true).write(true).create_new(true).open(&path)?;
+        let file = os::private_file_options().read(true).write(true).create_new(true).open(&path)?;
         Ok((Self(path.into()), file))
     }
 
     fn rename(self, target: &Path) -> io::Result<()> {
         fs::rename(&self.0, target)?;
-        // A directory that may only be written cannot be opened.
-        os::fs::Directory::open(&target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync())
+        os::sync_directory_if_readable(&target.with_file_name("."))
     }
 }
 

@@ -1,9 +1,9 @@
 //! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
 //! save began. Files with other names are never touched.
 
-use crate::cli::os;
 use crate::cli::snapshot::download::{UNVERIFIED, UnverifiedFile};
 use lictor_base::cause::cause;
+use lictor_base::os;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ impl<'a> Directory<'a> {
 
     /// The path for a new snapshot. It sorts last even if the clock was set back, so retention removes it last.
     pub(super) fn next_path(&self, now_ms: u64) -> Result<PathBuf, DirectoryError> {
-        os::fs::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
+        os::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
         let after_newest = self.ids("")?.last().map_or(0, |id| id + 1);
         Ok(self.path(after_newest.max(now_ms.saturating_mul(NANOS_PER_MS)), ""))
     }
