@@ -49,7 +49,7 @@ impl Program {
         // foreground group can read from a terminal.
         let has_group = !io::stdin().is_terminal();
         if has_group {
-            os::process::use_own_group(&mut command);
+            process::use_own_group(&mut command);
         }
         let process = command.kill_on_drop(true).spawn().map_err(failed)?;
         let group = process::pid(&process).filter(|_| has_group);
@@ -81,7 +81,7 @@ impl Child {
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = process::pid(&self.process) {
             // It may have exited meanwhile.
-            os::process::signal(pid, Some(signal));
+            process::signal(pid, Some(signal));
         }
     }
 
@@ -120,8 +120,8 @@ impl Child {
         let mut is_reached = false;
         // A pid that is no longer in our group may have been reused by an unrelated process.
         for &pid in self.descendants.iter().filter(|pid| os::process::is_in_our_group(**pid)) {
-            is_reached |= os::process::signal(pid, signal);
+            is_reached |= process::signal(pid, signal);
         }
-        is_reached || self.group.is_some_and(|group| os::process::signal_group(group, signal))
+        is_reached || self.group.is_some_and(|group| process::signal_group(group, signal))
     }
 }

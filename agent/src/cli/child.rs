@@ -52,7 +52,7 @@ impl Program {
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),
             Input::Inherit => command.stdin(Stdio::inherit()),
-            Input::Null => os::process::use_own_group(command.stdin(Stdio::null())),
+            Input::Null => process::use_own_group(command.stdin(Stdio::null())),
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
@@ -117,11 +117,11 @@ impl RunningProgram {
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid {
             // It may have ended meanwhile, and then needs no signal.
-            let _ = if self.leads_group {
-                os::process::signal_group(pid, signal)
+            if self.leads_group {
+                process::signal_group(pid, Some(signal));
             } else {
-                os::process::signal(pid, signal)
-            };
+                process::signal(pid, Some(signal));
+            }
         }
     }
 

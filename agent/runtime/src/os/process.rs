@@ -4,7 +4,7 @@ pub use nix::unistd::Pid;
 pub(crate) use tokio::net::unix::pipe::Receiver as OutputPipe;
 
 use super::service_manager;
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd as _;
@@ -20,6 +20,21 @@ pub fn hide_manager(command: &mut Command) {
 /// `None` once the child has been waited for.
 pub fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw)
+}
+
+/// Makes the child the leader of a new process group, which [`signal_group`] reaches.
+pub fn use_own_group(command: &mut Command) -> &mut Command {
+    command.process_group(0)
+}
+
+/// Returns whether the process was reached. Sending `None` only tests that.
+pub fn signal(pid: Pid, signal: Option<Signal>) -> bool {
+    kill(pid, signal).is_ok()
+}
+
+/// Returns whether any process of the group was reached. Sending `None` only tests that.
+pub fn signal_group(leader: Pid, signal: Option<Signal>) -> bool {
+    killpg(leader, signal).is_ok()
 }
 
 /// A pipe for a child's output, which the agent reads without blocking.
@@ -40,7 +55,7 @@ impl Group {
     /// Starts a child of the agent as the leader of a new group.
     pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
         hide_manager(command);
-        let child = command.process_group(0).kill_on_drop(true).spawn()?;
+        let child = use_own_group(command).kill_on_drop(true).spawn()?;
         let group = Self(pid(&child));
         Ok((child, group))
     }
@@ -53,8 +68,8 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // ESRCH: the whole group has ended already.
-            let _gone = killpg(group, Signal::SIGKILL);
+            // The whole group may have ended already.
+            signal_group(group, Some(Signal::SIGKILL));
         }
     }
 }

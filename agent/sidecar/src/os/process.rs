@@ -1,29 +1,9 @@
-//! Signals for processes and process groups.
-//!
-//! Sending no signal (`None`) tests whether the recipient exists.
+//! The group, children and exit code of a process.
 
 use lictor_runtime::os::process::Pid;
-use lictor_runtime::os::signals::Signal;
-use nix::sys::signal::{kill, killpg};
 use nix::unistd::{getpgid, getpgrp};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
-use tokio::process::Command;
-
-/// Makes the child the leader of a new process group.
-pub(crate) fn use_own_group(command: &mut Command) {
-    command.process_group(0);
-}
-
-/// Returns whether the process was reached.
-pub(crate) fn signal(pid: Pid, signal: Option<Signal>) -> bool {
-    kill(pid, signal).is_ok()
-}
-
-/// Returns whether any process of the group was reached.
-pub(crate) fn signal_group(leader: Pid, signal: Option<Signal>) -> bool {
-    killpg(leader, signal).is_ok()
-}
 
 pub(crate) fn is_in_our_group(pid: Pid) -> bool {
     getpgid(Some(pid)) == Ok(getpgrp())

@@ -1,8 +1,6 @@
-//! Starting, signalling and inspecting processes.
+//! Starting and inspecting processes.
 
-use lictor_runtime::os::process::Pid;
 use lictor_runtime::os::signals::Signal;
-use nix::sys::signal::{kill, killpg};
 use std::io;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::ExitStatus;
@@ -14,19 +12,6 @@ pub(crate) fn shell_command(line: &str) -> Command {
     let mut command = Command::new(shell.unwrap_or_else(|| "/bin/sh".into()));
     command.arg("-c").arg(line);
     command
-}
-
-/// Makes the child the leader of a new process group, which [`signal_group`] reaches.
-pub(crate) fn use_own_group(command: &mut Command) -> &mut Command {
-    command.process_group(0)
-}
-
-pub(crate) fn signal(pid: Pid, signal: Signal) -> io::Result<()> {
-    Ok(kill(pid, signal)?)
-}
-
-pub(crate) fn signal_group(leader: Pid, signal: Signal) -> io::Result<()> {
-    Ok(killpg(leader, signal)?)
 }
 
 /// Replaces this process with the command. Returns only if that fails.
