@@ -10,7 +10,7 @@ pub mod open_files;
 pub mod process;
 pub mod service_manager;
 pub mod signals;
-pub(crate) mod socket;
+pub mod socket;
 pub(crate) mod syslog;
 pub(crate) mod task;
 pub(crate) mod throttle;

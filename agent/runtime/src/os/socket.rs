@@ -13,7 +13,7 @@ pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, pr
 }
 
 /// Keeps the kernel from queueing more than this many unsent bytes, where it can be told so.
-pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) {
+pub fn limit_unsent(socket: &Socket, bytes: u32) {
     #[cfg(target_os = "linux")]
     let _ = socket.set_tcp_notsent_lowat(bytes);
     #[cfg(not(target_os = "linux"))]

@@ -17,15 +17,6 @@ pub(crate) fn is_port_active(port: u16) -> Option<bool> {
     }))
 }
 
-/// Limits the unsent data that the socket buffers, if the kernel supports that.
-#[cfg(target_os = "linux")]
-pub(crate) fn limit_unsent_bytes(socket: &SockRef<'_>, bytes: u32) {
-    let _ = socket.set_tcp_notsent_lowat(bytes);
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn limit_unsent_bytes(_socket: &SockRef<'_>, _bytes: u32) {}
-
 /// Makes the connection fail if sent data stays unacknowledged for this long. Does nothing on other systems.
 #[cfg(target_os = "linux")]
 pub(crate) fn set_acknowledgement_timeout(socket: &SockRef<'_>, timeout: Duration) -> io::Result<()> {

@@ -18,6 +18,7 @@ use lictor_base::time::Instant;
 use lictor_runtime::limits::HEADERS_MAX;
 use lictor_runtime::net::dial;
 use lictor_runtime::os::clock;
+use lictor_runtime::os::socket::limit_unsent;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::pin::Pin;
@@ -88,7 +89,7 @@ pub(super) enum Sender {
 
 pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
     // With megabytes waiting in the socket, a slow reader would look idle.
-    os::tcp::limit_unsent_bytes(socket, 128 << 10);
+    limit_unsent(socket, 128 << 10);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)
 }
