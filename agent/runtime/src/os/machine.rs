@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// Memory of this process in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +28,15 @@ pub fn own_memory() -> Option<OwnMemory> {
 
 /// Changes with each boot of the machine. Empty where the system does not provide it.
 pub(crate) fn boot_id() -> String {
-    // Stored records have the text of this file with its newline, so it is not trimmed.
-    fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .ok()
-        .or_else(|| sysctl("kern.bootsessionuuid"))
-        .unwrap_or_default()
+    // Read once: on macOS it takes a child process, which would block an async thread at each reload.
+    static BOOT_ID: LazyLock<String> = LazyLock::new(|| {
+        // Stored records have the text of this file with its newline, so it is not trimmed.
+        fs::read_to_string("/proc/sys/kernel/random/boot_id")
+            .ok()
+            .or_else(|| sysctl("kern.bootsessionuuid"))
+            .unwrap_or_default()
+    });
+    BOOT_ID.clone()
 }
 
 /// A value of the macOS kernel. The system call for it would need `unsafe`.
