@@ -97,8 +97,10 @@ impl EffectRunner {
                 // The history is persisted with the peers, so their next list must count as changed.
                 self.peers.clear();
             }
-            Effect::KeepHold(level) => self.persist("the hold of the upgrade", |dir| hold::write(dir, level)),
-            Effect::MarkDuplicate(holder) => self.persist("the mark of a copy", |dir| duplicate::mark(dir, holder)),
+            Effect::KeepHold(level) => self.persist("the hold of the upgrade", None, |dir| hold::write(dir, level)),
+            Effect::MarkDuplicate(holder) => {
+                self.persist("the mark of a copy", None, |dir| duplicate::mark(dir, holder))
+            }
             Effect::Store(job) => {
                 if let Some(disk) = &self.disk {
                     let _ = disk.send(job);
@@ -237,23 +239,18 @@ impl EffectRunner {
     /// only until the next start.
     fn persist_keys(&self, keys: &[Key]) {
         self.handle.gossip_key.store(keys.first().cloned().map(Arc::new));
-        let config = &self.handle.facts.config;
-        if let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file)
-            && let Err(error) = keyring::write(dir, keys)
-        {
-            tracing::error!(
-                "cannot persist the gossip keys in {}, so a restart restores the old ones: {error}",
-                dir.display()
-            );
+        if !self.handle.facts.config.disable_keyring_file {
+            self.persist("the gossip keys", Some("a restart restores the old ones"), |dir| keyring::write(dir, keys));
         }
     }
 
-    /// Writes a small file of the data directory at once.
-    fn persist(&self, what: &str, write: impl FnOnce(&Path) -> io::Result<()>) {
+    /// Writes a small file of the data directory at once. A failure is logged, with its `consequence`.
+    fn persist(&self, what: &str, consequence: Option<&str>, write: impl FnOnce(&Path) -> io::Result<()>) {
         if let Some(dir) = &self.handle.facts.config.data_dir
             && let Err(error) = write(dir)
         {
-            tracing::error!("cannot persist {what} in {}: {error}", dir.display());
+            let consequence = consequence.map(|text| format!(", so {text}")).unwrap_or_default();
+            tracing::error!("cannot persist {what} in {}{consequence}: {error}", dir.display());
         }
     }
 
