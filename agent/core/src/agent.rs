@@ -57,6 +57,8 @@ pub struct Agent {
     members: Arc<[Member]>,
     /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
+    /// Replaces the members that gossip knows.
+    assumed_members: Option<Arc<[Member]>>,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
@@ -116,6 +118,7 @@ impl Agent {
             registry: owned,
             listed_members: Arc::clone(&members),
             members,
+            assumed_members: None,
             joins: BTreeSet::new(),
             leaving: None,
             servers: BTreeSet::new(),
@@ -137,6 +140,13 @@ impl Agent {
     pub fn set_wan(&mut self, wan: WanPool, now: Instant) {
         self.wan = Some(wan);
         self.update_tags(now);
+    }
+
+    /// Sets the members, for a simulation of more agents than can gossip in one process.
+    #[doc(hidden)]
+    pub fn assume_members(&mut self, now: Instant, members: Arc<[Member]>) {
+        self.assumed_members = Some(members);
+        self.update_members(now);
     }
 
     /// When [`Agent::finish`] has to be called even if nothing happens.
@@ -217,6 +227,12 @@ impl Agent {
         }
     }
 
+    /// How many requests for the list of members were told to wait since the last call.
+    #[doc(hidden)]
+    pub fn take_deferred_count(&mut self) -> u64 {
+        self.gossip.take_deferred_count()
+    }
+
     fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: Ticket, kind: JoinKind) {
         self.joins.insert(ticket);
         self.gossip.join_as(now, addresses, ticket, kind);
@@ -268,6 +284,14 @@ impl Agent {
             AgentAction::Protect(services) => {
                 self.registry.protect(&services);
                 effects.push(done);
+            }
+            AgentAction::ReportContacts { collected_at, contacts } => {
+                let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
+                effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
+            }
+            AgentAction::CheckPromptness => {
+                let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
+                effects.push(Effect::Answer { ticket, answer });
             }
             AgentAction::Resync => {
                 self.registry.resync(now);
@@ -329,6 +353,12 @@ impl Agent {
                 wan.leave(now);
             }
         }
+    }
+
+    /// Takes CPU time that the turns have used. A server that is late by that much is busy, and not starved.
+    #[doc(hidden)]
+    pub fn add_work(&mut self, work: Duration) {
+        self.with_role(|role| role.add_work(work));
     }
 
     pub const fn role(&self) -> Option<&Role> {
@@ -395,6 +425,8 @@ impl Agent {
     fn update_conditions(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
+        found.extend(self.role.as_ref().and_then(Role::brake_condition));
+        found.extend(self.role.as_ref().and_then(Role::starvation_condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
         found.extend(self.registry.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
@@ -457,7 +489,7 @@ impl Agent {
     }
 
     fn update_members(&mut self, now: Instant) {
-        self.members = self.gossip.members().into();
+        self.members = self.assumed_members.clone().unwrap_or_else(|| self.gossip.members().into());
         let foreign = self.gossip.foreign_members();
         self.listed_members =
             if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };

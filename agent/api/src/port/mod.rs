@@ -15,7 +15,7 @@ use crate::acl::TokenError;
 use crate::admission;
 use crate::cache::views::{self, Format};
 use crate::dispatch::{monitors, serve_forwarded};
-use crate::forward::{confirmed_view, status};
+use crate::forward::{confirmed_view, promptness, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
@@ -91,6 +91,9 @@ pub enum Unary {
     Echo,
     Monitor,
     Protected,
+    /// When some agents have last talked to this server.
+    Contacts,
+    Promptness,
     /// From another datacenter.
     Remote {
         age: bool,
@@ -130,6 +133,8 @@ impl Endpoint {
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
+            rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
+            rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe(Format::Deltas),
             LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
@@ -156,6 +161,7 @@ impl Unary {
         match self {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor => rpc::monitor::REPORT_MAX,
+            Self::Contacts => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
         }
     }
@@ -237,7 +243,11 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
             return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
         }
         _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),
-        Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
+        Endpoint::Letters
+        | Endpoint::State
+        | Endpoint::Bootstrap
+        | Endpoint::Replica
+        | Endpoint::Unary(Unary::Contacts | Unary::Promptness) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
@@ -252,6 +262,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::Save { .. } => {
             connection.check_cluster(host)?;
             connection.check_revocation(host)?;
+            connection.note_contact(host);
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
@@ -307,6 +318,11 @@ pub async fn serve<H: ClusterMember>(
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Echo => body,
+        Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
+        Unary::Contacts => {
+            let nodes: Vec<_> = decode_request(&body)?;
+            rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))
+        }
         Unary::Monitor => {
             rpc::encode(&monitors::receive(host, connection.node(&host.view().store), decode_request(&body)?))
         }

@@ -4,6 +4,7 @@ pub mod admission;
 #[doc(hidden)]
 pub mod bridge;
 pub mod cache;
+mod contacts;
 mod date;
 pub mod federation;
 pub(crate) mod leaves;
@@ -21,10 +22,12 @@ use admission::Admission;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
+use lictor_base::time::Instant;
 use lictor_config::Options;
 use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
@@ -35,6 +38,9 @@ pub struct State {
     pub(crate) vault: Option<Vault>,
     bridge: Option<bridge::BridgeState>,
     pub(crate) leaves: LeafCache,
+    pub(crate) contacts: contacts::Contacts,
+    /// When this server last gave leadership up for lack of CPU time.
+    pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
     /// Whether a server has reported a leader since the start.
@@ -66,6 +72,8 @@ impl State {
             has_seen_leader: AtomicBool::new(false),
             is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
+            contacts: contacts::Contacts::default(),
+            last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
             options,

@@ -357,15 +357,17 @@ impl Role {
             let delay = if self.reconciler.awaits_registration { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
-        if settled && !self.was_settled {
+        let was_settled = std::mem::replace(&mut self.was_settled, settled);
+        if settled && !was_settled {
             self.next_pass = now;
             self.reconciler.restart();
+            self.reconciler.brake.restart(&self.members, replica.store());
+            self.update_brake(now);
             self.reports = Reports::default();
             self.electorate = VoterPlanner::new(self.config.me, self.config.reap_after);
             self.last_proposed = Index(0);
             self.last_expiry = Index(0);
         }
-        self.was_settled = settled;
         if settled && now >= self.next_pass {
             self.run_leader_pass(now);
             if let Some(replica) = &mut self.replica {
@@ -378,6 +380,22 @@ impl Role {
             self.report_server_states(now, effects)?;
         }
         self.expire_sessions(now, effects)
+    }
+
+    pub(crate) fn add_work(&mut self, work: Duration) {
+        self.with_replica(|replica| replica.lateness.add_work(work));
+    }
+
+    /// Whether this server could take over from a leader that lacks CPU time.
+    pub(crate) fn is_prompt(&self) -> bool {
+        let is_fit = |replica: &Replica| replica.serves() && replica.lateness.is_prompt() && !replica.disk_has_failed();
+        !self.leaving && self.replica.as_ref().is_some_and(is_fit)
+    }
+
+    pub(crate) fn starvation_condition(&self) -> Option<Condition> {
+        let is_starved = self.replica.as_ref()?.lateness.is_starved();
+        let detail = "the server waits for the CPU for a third of the time or more";
+        is_starved.then(|| Condition::new(ConditionKind::CpuStarved, detail))
     }
 
     /// Why this server cannot take part in a cluster.

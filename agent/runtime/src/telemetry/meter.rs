@@ -88,6 +88,10 @@ pub enum Metric {
     ToWatchers,
     /// An xDS stream has begun: ms until its first response.
     XdsStreamStart,
+    /// A turn of the agent's thread has begun: ms for which its oldest event has waited.
+    TurnDelay,
+    /// A join or a push/pull was told to wait, because lists of members have used up their share of the time.
+    ListDeferred,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +102,7 @@ enum Kind {
 }
 
 /// Every event, in the order of the enum, with the name of its metric.
-const METRICS: [(Metric, Kind, &str); 38] = [
+const METRICS: [(Metric, Kind, &str); 40] = [
     (Metric::KvApply, Kind::Timer, "kvs.apply"),
     (Metric::TxnApply, Kind::Timer, "txn.apply"),
     (Metric::CatalogRegister, Kind::Timer, "catalog.register"),
@@ -137,6 +141,8 @@ const METRICS: [(Metric, Kind, &str); 38] = [
     (Metric::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
     (Metric::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
     (Metric::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
+    (Metric::TurnDelay, Kind::Timer, "lictor.turn.delay"),
+    (Metric::ListDeferred, Kind::Counter, "lictor.gossip.requests_deferred"),
 ];
 
 /// Events whose durations are also shown as histograms.

@@ -313,8 +313,9 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             let connection = Arc::clone(connection);
             // Only in the newest format do heartbeats name the leader and the peer's registration.
             let has_status = format == Format::Deltas;
-            let heartbeat =
-                move |view: &_| if has_status { connection.caller.status(view) } else { Content::Unchanged };
+            let heartbeat = move |view: &_| {
+                if has_status { connection.caller.status(&*connection.dispatcher, view) } else { Content::Unchanged }
+            };
             streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
         }
         Endpoint::Save { token } => save(body, token, connection).await?,
