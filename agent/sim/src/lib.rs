@@ -45,6 +45,8 @@ mod node;
 mod production;
 #[cfg(test)]
 mod read_tests;
+#[cfg(test)]
+mod retry_tests;
 mod roster;
 mod rpc;
 mod simulation;
