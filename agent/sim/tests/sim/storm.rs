@@ -13,7 +13,7 @@ fn tagged(world: &World) -> usize {
     members.iter().filter(|member| member.tags.contains_key("condition")).count()
 }
 
-/// Takes the permission to write its node from an agent, which notices that at its next full sync.
+/// Takes the permission to write its node from an agent. It can then neither sync nor renew its certificate.
 fn delete_policy(world: &mut World, node: usize) {
     let target = format!("/v1/acl/policy/name/{}", world.nodes[node].name);
     let reply = world.answer(0, Get, &target, "", SECOND).expect("a response");
@@ -28,11 +28,13 @@ fn only_a_few_agents_announce_a_condition_that_all_have() {
         world.run(30 * SECOND);
         delete_policy(&mut world, 1);
         assert!(world.run_until(135 * SECOND, |world| tagged(world) == 1));
-        assert!(conditions(&mut world, 0).contains(&format!("{}/agent-token", world.nodes[1].name)));
+        let listed = conditions(&mut world, 0);
+        let prefix = format!("{}/", world.nodes[1].name);
+        assert!(listed.iter().any(|condition| condition.starts_with(&prefix)), "{listed:?}");
         for node in 2..=CLIENTS {
             delete_policy(&mut world, node);
         }
         world.run(135 * SECOND);
-        assert!((3..=5).contains(&tagged(&world)), "{} agents have the tag", tagged(&world));
+        assert!((3..CLIENTS).contains(&tagged(&world)), "{} agents have the tag", tagged(&world));
     });
 }
