@@ -113,17 +113,10 @@ async fn pass<H: Host>(
     if is_admitted { Ok(()) } else { Err(Unserved::Busy) }
 }
 
-/// Waits until an HTTP request may start. `Err` is its refusal, for a rate limit or for overload.
-pub(crate) async fn start_call<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<(), Reply> {
-    if request.route.served_by != ServedBy::Catalog {
-        return Ok(());
-    }
-    if let Some(refusal) = host.over_rate(request.operation()) {
-        return Err(refusal);
-    }
-    let Some(gates) = gates(host) else { return Ok(()) };
-    let passed = pass(host, &gates.starts, class_of_call(request), 1, request.deadline, || requester_of(host, request));
-    passed.await.map_err(|reason| refusal(host, reason))
+/// Waits until an HTTP request may start.
+pub(crate) async fn start_call<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<(), Unserved> {
+    let Some(gates) = gates(host).filter(|_| request.route.served_by == ServedBy::Catalog) else { return Ok(()) };
+    pass(host, &gates.starts, class_of_call(request), 1, request.deadline, || requester_of(host, request)).await
 }
 
 /// Waits until a request that an agent makes for itself may start.

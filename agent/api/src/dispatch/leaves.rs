@@ -8,6 +8,7 @@ use crate::ca::authority::Key;
 use crate::call::{Call, LeafRead, Method, Params, Reply};
 use crate::host::{Host, sleep, unless};
 use crate::http::connect::{read_signed, signing_request};
+use crate::http::meta::ResponseKind;
 use crate::http::{answer, wire};
 use crate::state::State;
 use crate::state::leaves::{CachedLeaf, Hosts, RootsVersion};
@@ -63,7 +64,7 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
                     host.now(),
                     host.unix_ms(),
                 ) {
-                    Some(cached) if refusal.status >= 500 && min_index == 0 => cached,
+                    Some(cached) if ResponseKind::of(&refusal) == ResponseKind::ServerError && min_index == 0 => cached,
                     _ => return refusal,
                 },
             },

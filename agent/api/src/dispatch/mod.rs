@@ -68,9 +68,9 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             let call = stale.as_deref().unwrap_or(call);
             let rewritten = wan::rewritten(host, route, call);
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
-            let reply = match admission::start_call(host, &request).await {
-                Ok(()) => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
-                Err(refusal) => refusal,
+            let reply = match request.over_rate(host) {
+                Some(refusal) => refusal,
+                None => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
             };
             (translate::translated(host, call, reply), Some(route))
         }
@@ -134,8 +134,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             }
         }
     };
-    // As a response, which no agent retries.
-    if let Err(refusal) = admission::start_call(host, &request).await {
+    if let Some(refusal) = request.over_rate(host) {
         return Answered::Reply(refusal);
     }
     match dispatch(host, &request).await {
@@ -162,9 +161,13 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
 
 /// Attempts a request, with retries, until it is served or given up.
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
+    admission::start_call(host, request).await?;
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
-    // The sender of a batch repeats a large read by itself, so that refusal is not held.
-    let is_final = |reason| request.batched && reason == Unserved::Busy;
+    // The sender repeats a large read outside its batch, and has other sources for one that may be stale.
+    let is_final = |reason| match reason {
+        Unserved::Busy => request.batched,
+        _ => blocks_until.is_none() && ["cached", "stale"].iter().any(|mode| request.call.params.has(mode)),
+    };
     let attempt = || attempt(host, request);
     let result =
         with_blocking_retries(host, request.hops, request.operation(), blocks_until, is_final, attempt).await?;

@@ -12,7 +12,7 @@ use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::forward::{servers, status};
 use crate::host::{Host, sleep, unless};
 use crate::http::answer::Freshness;
-use crate::http::meta::{KNOWN_LEADER, ResponseMeta};
+use crate::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
 use crate::http::{self, Context};
@@ -117,7 +117,7 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
     let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
-    let is_served = |(reply, _): &(Reply, _)| is_strict || reply.status != 500;
+    let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
 
     let first = if is_strict || params.has("index") {
         Some(Box::pin(serve_route(host, call)).await)

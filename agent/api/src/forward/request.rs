@@ -4,7 +4,7 @@ use crate::call::{Call, Reply};
 use crate::host::{Host, Operation};
 use crate::http::meta::ResponseMeta;
 use crate::http::options;
-use crate::http::route::Route;
+use crate::http::route::{Route, ServedBy};
 use lictor_base::time::Instant;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -50,6 +50,11 @@ impl<'a> RequestContext<'a> {
     pub(crate) fn remote_deadline<H: Host>(&self, host: &H) -> Instant {
         let longest_wait = host.facts().config.http_config.max_query_time * 2;
         if self.call.params.has("index") { host.now() + longest_wait } else { self.deadline }
+    }
+
+    /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
+    pub(crate) fn over_rate<H: Host>(&self, host: &H) -> Option<Reply> {
+        if self.route.served_by == ServedBy::Catalog { host.over_rate(self.operation()) } else { None }
     }
 }
 

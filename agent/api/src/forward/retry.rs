@@ -140,6 +140,10 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
         if blocks_until.is_some_and(|until| begun < until) && now.since(begun) >= BLOCKED_MIN {
             retry = RetryState::new(0, operation, now + hold);
         }
+        if hops == 0 && retry.tries == 0 && reason == Some(Unserved::NoLeader) {
+            // The hold time must not end with the first server, which may be the only one without a leader.
+            retry.hold_until = retry.hold_until.max(now + hold.min(Duration::from_millis(1)));
+        }
         let failure = reason.map_or(Attempt::<()>::Lost, Attempt::Unserved);
         let delay = match retry.after(failure, now, &mut host.rng()) {
             Decision::Done(()) | Decision::Unknown => return Ok(None),

@@ -1,8 +1,9 @@
 //! Which datacenter a request is for, and forwarding it there.
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
+use crate::admission;
 use crate::call::{Call, Method, Params, Reply};
-use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, servers, unserved_response};
+use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, servers};
 use crate::host::{Attempt, Host, Operation, await_store};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
@@ -178,7 +179,7 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,
-        Ok(Answered::Unserved(reason)) => unserved_response(reason),
+        Ok(Answered::Unserved(reason)) => admission::refusal(host, reason),
         Err(error @ WanError::Unreachable { .. }) => {
             Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
         }

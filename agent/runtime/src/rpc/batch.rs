@@ -1,14 +1,15 @@
 //! `/calls`: small calls that are ready at the same time share one HTTP/2 request, which costs more than most calls do.
 //!
 //! Each call is still authorized, served and answered on its own, as soon as it is done. One that a server does not serve
-//! in a batch, such as a large read, had no effect and is sent again by itself. A call is not withdrawn when its caller
-//! goes away: none of them blocks, and the server limits their number.
+//! in a batch, such as a large read, had no effect and is sent again by itself. A batch is withdrawn once all its
+//! callers have their responses or have gone away.
 
-use super::client::Client;
+use super::client::{Candidate, Client};
 use super::pool::Class;
 use crate::body::{FrameReader, frame};
 use crate::os::task;
 use bytes::Bytes;
+use lictor_api::host::unless;
 use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
 use lictor_base::sync::lock;
@@ -21,6 +22,8 @@ use tokio::sync::oneshot;
 
 /// Maximum number of calls in a batch.
 pub(crate) const CALLS_MAX: usize = 32;
+/// How often a batch in progress looks whether it still has a caller.
+const ABANDON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The calls that wait for the next batch to each server.
 #[derive(Debug, Default)]
@@ -98,18 +101,24 @@ impl Client {
     async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<PendingCall>) {
         let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
         let body = Bytes::from(batch.iter().map(|call| frame(&call.request)).collect::<Vec<_>>().concat());
-        let mut callers: Vec<_> = batch.into_iter().map(|call| Some(call.response)).collect();
-        let waiting = &mut callers;
+        let callers = &Mutex::new(Vec::from_iter(batch.into_iter().map(|call| Some(call.response))));
         let receive = |response| async move {
             let mut frames = FrameReader::new(response, CALL_MAX);
             while let Some(frame) = frames.next().await.or(Err(Failed::Lost))? {
-                let caller = frame.first().and_then(|position| waiting.get_mut(usize::from(*position))?.take());
+                let caller = frame.first().and_then(|position| lock(callers).get_mut(usize::from(*position))?.take());
                 let _ = caller.ok_or(Failed::Lost)?.send(Ok(frame.slice(1..)));
             }
             Ok(())
         };
-        if let Err(failed) = self.exchange(to, Class::Short, &[(CALLS, &|| body.clone())], timeout, receive).await {
-            for caller in callers.into_iter().flatten() {
+        let abandoned = async {
+            while lock(callers).iter().flatten().any(|caller| !caller.is_closed()) {
+                tokio::time::sleep(ABANDON_INTERVAL).await;
+            }
+        };
+        let requests: [Candidate<'_>; 1] = [(CALLS, &|| body.clone())];
+        if let Some(Err(failed)) = unless(abandoned, self.exchange(to, Class::Short, &requests, timeout, receive)).await
+        {
+            for caller in lock(callers).drain(..).flatten() {
                 let _ = caller.send(Err(failed.clone()));
             }
         }

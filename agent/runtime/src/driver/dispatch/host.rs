@@ -4,8 +4,8 @@ use super::Dispatcher;
 use crate::limits::rates::RateExceeded;
 use crate::net::join;
 use crate::os::clock::{self, time_until};
-use crate::os::machine;
 use crate::os::throttle::throttled;
+use crate::os::{machine, task};
 use crate::rpc::subscription;
 use crate::storage::datadir;
 use crate::telemetry::meter::{Meter, Metric};
@@ -131,7 +131,7 @@ impl Host for Dispatcher {
     }
 
     async fn yield_now(&self) {
-        tokio::task::yield_now().await;
+        task::yield_to_all().await;
     }
 
     async fn write(&self, command: Command, deadline: Instant) -> Answer {

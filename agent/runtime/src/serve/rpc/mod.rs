@@ -101,7 +101,10 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
             accepted = listener::next(|| listener.accept()) => accepted,
             _ = stopping.changed() => return,
         };
-        let Some(slot) = slots.acquire(&stream, from.ip(), &dispatcher.handle) else { continue };
+        let Some(slot) = slots.acquire(&stream, from.ip(), &dispatcher.handle) else {
+            slots::refuse(stream);
+            continue;
+        };
         let stopping = stopping.clone();
         dispatcher.handle.meter.count(Metric::RpcAccept, 1);
         let dispatcher = Arc::clone(&dispatcher);
@@ -110,6 +113,8 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         task::spawn(async move {
             if slot.is_from_server || admission::handshake(&*dispatcher, from.ip()).await.is_ok() {
                 connection(stream, slot, dispatcher, &tls, bytes, stopping).await;
+            } else {
+                slots::refuse(stream);
             }
         });
     }

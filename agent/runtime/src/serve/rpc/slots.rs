@@ -4,7 +4,7 @@
 //! suggests that a connection is a server's, so it must then greet as one.
 
 use crate::handle::Handle;
-use crate::os::open_files;
+use crate::os::{open_files, task};
 use lictor_api::port::Peer;
 use lictor_api::rpc::Hello;
 use lictor_core::server::tags::ServerTags;
@@ -12,6 +12,7 @@ use lictor_core::unserved::Unserved;
 use lictor_gossip::Member;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -21,6 +22,10 @@ const SHARED_MAX: usize = 16_384;
 const SERVERS_MAX: usize = 64;
 /// The reserve for other addresses, from which a server may connect through NAT or another interface.
 const OTHERS_MAX: usize = 16;
+/// Maximum number of refused connections that are still open.
+const REFUSED_MAX: usize = 4096;
+/// Longer than an agent waits for a handshake.
+const REFUSAL_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Slots {
     shared: Arc<Semaphore>,
@@ -72,4 +77,15 @@ impl Slot {
         let is_server = || *peer == Peer::Server && (hello.cluster.is_some() || is_listed());
         if self.is_reserved && !is_server() { Err(Unserved::Busy) } else { Ok(()) }
     }
+}
+
+/// Refuses a connection by silence, while there are files for that. An agent takes a closed one for a TLS error, and
+/// dials again at once.
+pub(super) fn refuse(stream: TcpStream) {
+    static REFUSED: Semaphore = Semaphore::const_new(REFUSED_MAX);
+    let Some(permit) = REFUSED.try_acquire().ok().filter(|_| !open_files::is_reserved(&stream)) else { return };
+    task::spawn(async move {
+        tokio::time::sleep(REFUSAL_TIME).await;
+        drop((stream, permit));
+    });
 }
