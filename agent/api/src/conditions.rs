@@ -188,7 +188,9 @@ pub(crate) fn tag(active: &[Active]) -> String {
 pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     let names = member.tags.get(CONDITION_TAG).map_or("", String::as_str);
     let announced = ConditionKind::ALL.iter().filter(move |kind| names.split(',').any(|name| name == kind.name()));
-    announced.map(|kind| Condition::new(*kind, "announced by gossip; `lictor doctor` on that machine has the details"))
+    let detail = "announced by gossip, which not all agents with the same problem do; `lictor doctor` on that machine \
+                  has the details";
+    announced.map(|kind| Condition::new(*kind, detail))
 }
 
 /// Names tokens in a message of bounded length.

@@ -10,6 +10,7 @@ use crate::host::{Host, sleep};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::model::ConditionKind::{ServerConnection, ServerRefused};
 use lictor_core::conditions::CONDITION_TAG;
 use lictor_core::effect::Answer;
 use lictor_gossip::Member;
@@ -40,7 +41,7 @@ impl Announcement {
             return;
         }
         // Servers are few, and so are the agents that already have a tag.
-        if self.tag.is_empty() && !host.facts().config.server {
+        if self.tag.is_empty() && !host.facts().config.server && may_flood(&tag, host.local().members.len()) {
             if is_common(&host.local().members, &tag) {
                 return;
             }
@@ -58,6 +59,12 @@ impl Announcement {
             self.tag = tag;
         }
     }
+}
+
+/// Whether all agents may announce this at once because of the servers, or very many for a reason of their own.
+fn may_flood(tag: &str, members: usize) -> bool {
+    let is_shared = |name| [ServerConnection, ServerRefused].iter().any(|kind| kind.name() == name);
+    stretch(members) > 1 || tag.split(',').all(is_shared)
 }
 
 /// Whether enough live members have announced this tag.

@@ -240,6 +240,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
 async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut stored = None;
     let mut intervals_left = 0_u32;
+    let mut had_problem = false;
     let mut next_handover = host.now();
     let mut quiet_until = host.now();
     loop {
@@ -247,7 +248,8 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
             quiet_until = host.now();
         }
-        let mut has_problem = false;
+        // A passing problem must be looked at again before it counts as a condition.
+        let mut has_lasting_problem = false;
         if intervals_left == 0 && host.now() >= quiet_until {
             let (found, digest) = examine_servers(host).await;
             let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
@@ -258,7 +260,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             if is_settled && !is_skewed {
                 crate::cache::reads::remove_expired(host);
             }
-            has_problem = !is_settled;
+            has_lasting_problem = std::mem::replace(&mut had_problem, !is_settled) && !is_settled;
             stored = digest;
             intervals_left = if is_settled { HEALTHY_INTERVALS } else { 1 };
             let is_quiet = found.is_empty() && !host.facts().config.server;
@@ -269,7 +271,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         if let Some(digest) = stored {
             stored = report(host, conditions, digest).await;
         }
-        if has_problem {
+        if has_lasting_problem {
             spread(host).await;
         }
         intervals_left = intervals_left.saturating_sub(1);

@@ -4,7 +4,7 @@ use crate::host::{ClusterMember, Host, sleep, unless};
 use crate::state::signal::Signal;
 use crate::wan;
 use futures_util::future::join;
-use lictor_base::backoff::Backoff;
+use lictor_base::backoff::{Backoff, stretch};
 use lictor_base::redact;
 use lictor_config::WanConfig;
 use lictor_core::act::AgentAction;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Operators filter these lines by the module `agent.forward`.
 const LOG: &str = "lictor_api::forward::join";
-/// The first delay after the start. Delays double up to `retry_interval`, and are stretched in a large pool.
+/// The first delay after the start. Delays are stretched in a large pool, and double up to `retry_interval`.
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The first delay after a loss, which all members notice together.
 const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
@@ -62,6 +62,8 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
     loop {
         while pool.needs_attempt() {
             let size = pool.size();
+            // After a restore, the leader gives agents only a minute to find it.
+            backoff.set_max(interval / stretch(size));
             let delay = backoff.stretched_delay(size, &mut host.rng());
             let next = host.now() + delay;
             if let Err(problem) = pool.attempt().await {

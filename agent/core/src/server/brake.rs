@@ -95,6 +95,7 @@ impl Brake {
         store: &Store,
     ) -> bool {
         let Some(collected_at) = self.collected_at else { return false };
+        let silence_max = SILENCE_MAX.max(SILENCE_PER_MEMBER * u32::try_from(members.len()).unwrap_or(u32::MAX));
         for id in unknown {
             self.note_absence(*id, true, now, unix_ms, store);
         }
@@ -109,9 +110,14 @@ impl Brake {
             .retain(|id, absence| (absence.is_doubted || is_recent(absence)) && store.node_by_id(*id).is_some());
         self.failures.retain(|_, at| now.since(*at) < WINDOW);
 
+        if self.is_inherited {
+            // These agents were lost under the previous leader, so their contacts before this term count.
+            for absence in self.absences.values_mut().filter(|absence| absence.failed_at == Some(now)) {
+                absence.since = now - silence_max;
+            }
+        }
         let is_mass_failure = std::mem::take(&mut self.is_inherited) || self.exceeds_threshold(members);
         let doubts = is_mass_failure || self.holds();
-        let silence_max = SILENCE_MAX.max(SILENCE_PER_MEMBER * u32::try_from(members.len()).unwrap_or(u32::MAX));
         let mut has_changed = false;
         for absence in self.absences.values_mut() {
             absence.is_doubted |= doubts;
