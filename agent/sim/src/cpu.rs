@@ -49,13 +49,15 @@ struct Job {
 pub(super) struct Costs {
     /// The time that is charged, as a percentage of the measured unit costs.
     pub(super) percent: u64,
+    /// The percentage of each server's time that goes to work outside the simulation.
+    pub(super) other_load: u64,
     pub(super) handshakes: u64,
     /// The longest time that anything has waited in a queue.
     pub(super) delay_max: u64,
 }
 
 impl Costs {
-    pub(super) const MEASURED: Self = Self { percent: 100, handshakes: 0, delay_max: 0 };
+    pub(super) const MEASURED: Self = Self { percent: 100, other_load: 0, handshakes: 0, delay_max: 0 };
 }
 
 const fn gossip_cost(size: usize) -> u64 {
@@ -87,10 +89,14 @@ impl World {
 
     /// Uses up time, which delays all that waits in the queue.
     pub(super) fn charge(&mut self, node: usize, cost: u64) {
-        let Some(costs) = self.costs else { return };
+        if let Some(costs) = self.costs {
+            self.occupy(node, cost * costs.percent / 100);
+        }
+    }
+
+    fn occupy(&mut self, node: usize, time: u64) {
         let now = self.now;
         let Some(cpu) = self.cpu(node) else { return };
-        let time = cost * costs.percent / 100;
         cpu.busy_until = cpu.busy_until.max(now) + time;
         cpu.used += time;
     }
@@ -144,13 +150,14 @@ impl World {
         oldest.map_or(0, |job| self.now - job.since)
     }
 
-    /// Charges for the open connections, from now on.
+    /// Charges for the open connections and the other load, from now on.
     pub(super) fn charge_upkeep(&mut self, node: usize) {
         let connections = self.now.is_multiple_of(SECOND).then(|| self.connections_to(node));
         let Some(cpu) = self.cpu(node) else { return };
         cpu.connections = connections.unwrap_or(cpu.connections);
         let cost = cpu.connections * CONNECTION * UPKEEP_INTERVAL / SECOND;
         self.charge(node, cost);
+        self.occupy(node, self.costs.map_or(0, |costs| UPKEEP_INTERVAL * costs.other_load / 100));
         self.schedule((self.now + 1).next_multiple_of(UPKEEP_INTERVAL), node, SimEvent::Upkeep);
     }
 }

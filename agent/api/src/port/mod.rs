@@ -175,6 +175,7 @@ impl Unary {
             Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
+            Self::Contacts | Self::Promptness => None,
         }
     }
 

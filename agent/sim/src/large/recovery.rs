@@ -15,6 +15,9 @@ use std::time::Duration;
 
 /// The load of the busiest server before the fault, in percent.
 const LOAD: u64 = 70;
+/// Servers are slowed no further, or single messages would take as long as timeouts. A small cluster gets the rest of
+/// its load from outside.
+const COST_PERCENT_MAX: u64 = 2000;
 /// A larger cluster has a roster instead of gossip.
 const GOSSIPING_MAX: usize = 200;
 /// The time within which the client agents start: one interval of their heartbeats.
@@ -75,8 +78,11 @@ struct Trial {
 /// When the cluster is not well before the fault.
 pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Result<Report, String> {
     let mut trial = Trial::start(algorithm, seed, agents)?;
-    let cost_percent = 100 * LOAD * (SAMPLE / 100) / trial.busiest_time().max(1);
-    trial.cluster.world.costs = Some(Costs { percent: cost_percent, ..Costs::MEASURED });
+    let percent_needed = LOAD * SAMPLE / trial.busiest_time().max(1);
+    let cost_percent = percent_needed.min(COST_PERCENT_MAX);
+    let cost_percent = std::env::var("SIM_MAX").map_or(cost_percent, |max| percent_needed.min(max.parse().unwrap_or(0))); // DEBUG
+    let other_load = LOAD - LOAD * cost_percent / percent_needed.max(1);
+    trial.cluster.world.costs = Some(Costs { percent: cost_percent, other_load, ..Costs::MEASURED });
     let load = 100 * trial.busiest_time() / SAMPLE;
     trial.check().map_err(|problem| format!("at {load} % load, {problem}"))?;
 
