@@ -1,7 +1,7 @@
 //! Whether a cluster whose servers have little time to spare recovers from a fault by itself.
 //!
-//! The servers are charged for their work, and are slowed until the busiest is at 70 % load before the fault. Besides its
-//! service and its look-ups, each client agent has an application with a session, reads and a watch.
+//! The servers are charged for their work, and are slowed until the busiest is at 70 % load before the fault. Besides
+//! its service and its look-ups, each client agent has an application with a session, reads and a watch.
 
 use super::application::Application;
 use super::cluster::{Cluster, SERVERS};
@@ -80,7 +80,6 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Resu
     let mut trial = Trial::start(algorithm, seed, agents)?;
     let percent_needed = LOAD * SAMPLE / trial.busiest_time().max(1);
     let cost_percent = percent_needed.min(COST_PERCENT_MAX);
-    let cost_percent = std::env::var("SIM_MAX").map_or(cost_percent, |max| percent_needed.min(max.parse().unwrap_or(0))); // DEBUG
     let other_load = LOAD - LOAD * cost_percent / percent_needed.max(1);
     trial.cluster.world.costs = Some(Costs { percent: cost_percent, other_load, ..Costs::MEASURED });
     let load = 100 * trial.busiest_time() / SAMPLE;
@@ -157,19 +156,6 @@ impl Trial {
 
     fn run_second(&mut self) {
         self.cluster.world.run(SECOND);
-        if std::env::var("SIM_DEBUG").is_ok() {
-            let w = &self.cluster.world;
-            eprintln!(
-                "{} leader {:?} delay {:?} conns {:?} hs {} req {} {:?}",
-                w.now / SECOND,
-                w.leader(),
-                [0, 1, 2].map(|s| w.queue_delay(s) / crate::MS),
-                [0, 1, 2].map(|s| w.connections_to(s)),
-                w.costs.map_or(0, |c| c.handshakes),
-                w.traffic.get(&(w.now / SECOND - 1)).map_or(0, |l| l.requests),
-                self.check()
-            );
-        } // DEBUG
         self.instances_lost = self.instances_lost.max(convergence::failed_clients(&self.cluster));
     }
 

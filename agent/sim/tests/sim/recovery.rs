@@ -3,7 +3,8 @@
 use crate::replay;
 use lictor_sim::large::recovery::{self, Fault, Report};
 
-const AGENTS: usize = 24;
+/// Enough that a third of the client agents is a mass failure.
+const AGENTS: usize = 18;
 
 fn check(fault: Fault, more: impl Fn(&Report)) {
     let agents = std::env::var("LICTOR_AGENTS").map_or(AGENTS, |agents| agents.parse().expect("a number of agents"));
