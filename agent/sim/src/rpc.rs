@@ -117,7 +117,7 @@ impl World {
         self.handle_response(node, id, Err(Failed::Lost));
     }
 
-    /// Tells the process `life` on the node `to` that nobody waits for a response.
+    /// Tells the process `life` on the node `to` that a request was given up.
     pub(super) fn send_abandoned(&mut self, node: usize, id: u64, to: usize, life: u64) {
         if to < self.nodes.len() {
             let latency = self.net.way(&mut self.rng);
