@@ -190,7 +190,7 @@ pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     let announced = ConditionKind::ALL.iter().filter(move |kind| names.split(',').any(|name| name == kind.name()));
     let detail = "announced by gossip, which not all agents with the same problem do; `lictor doctor` on that machine \
                   has the details";
-    announced.map(|kind| Condition::new(*kind, detail))
+    announced.map(move |kind| Condition::new(*kind, detail))
 }
 
 /// Names tokens in a message of bounded length.
