@@ -9,7 +9,8 @@ const AGENTS: usize = 18;
 fn check(fault: Fault, more: impl Fn(&Report)) {
     let agents = std::env::var("LICTOR_AGENTS").map_or(AGENTS, |agents| agents.parse().expect("a number of agents"));
     replay::each(1, "recovery", |seed| {
-        let report = recovery::run(replay::algorithm(), seed, agents, fault).unwrap();
+        let report =
+            recovery::run(replay::algorithm(), seed, agents, fault).expect("a cluster that is well before the fault");
         println!("{fault:?}, {agents} agents, seed {seed}: {report:?}");
         assert!((60..=80).contains(&report.load));
         assert!(report.recovery.is_ok());
