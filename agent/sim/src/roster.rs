@@ -17,9 +17,11 @@ use std::sync::Arc;
 
 /// How often the lists are updated. Each agent learns of a change within as long again.
 const INTERVAL: u64 = 500 * MS;
-/// A silent member counts as failed after this time, and up to [`DETECTION_SPREAD`] seconds more.
-const DETECTION_MIN: u64 = 4 * SECOND;
+/// A silent member becomes suspect after this time, and less than [`DETECTION_SPREAD`] seconds more.
+const DETECTION_MIN: u64 = SECOND;
 const DETECTION_SPREAD: u64 = 8;
+/// How long it is suspect before it counts as failed: the least that gossip allows.
+const SUSPICION: u64 = 3 * SECOND;
 
 /// The members as seen outside and inside of [`World::gossip_minority`].
 #[derive(Default)]
@@ -43,13 +45,14 @@ impl Side {
             let is_heard = node.process.is_some() && reaches(at);
             match self.known.get_mut(&at) {
                 Some((member, heard)) if !is_heard => {
-                    let detection = DETECTION_MIN + at as u64 % DETECTION_SPREAD * SECOND;
-                    if member.is_live() && now >= *heard + detection {
-                        member.status = MemberStatus::Dead;
-                        has_changed = true;
+                    let suspected = *heard + DETECTION_MIN + at as u64 % DETECTION_SPREAD * SECOND;
+                    if now >= suspected {
+                        let status =
+                            if now < suspected + SUSPICION { MemberStatus::Suspect } else { MemberStatus::Dead };
+                        has_changed |= std::mem::replace(&mut member.status, status) != status;
                     }
                 }
-                Some((member, heard)) if member.is_live() && !node.server => *heard = now,
+                Some((member, heard)) if member.status == MemberStatus::Alive && !node.server => *heard = now,
                 _ => {
                     let Some(member) = member(node).filter(|_| is_heard) else { continue };
                     let former = self.known.insert(at, (member.clone(), now));
