@@ -103,8 +103,10 @@ groups:
         annotations:
           summary: Failed instances stay in DNS for seconds. Agents do not reach the servers, or these are overloaded.
       - alert: LictorServerOverloaded
-        expr: max_over_time(consul_lictor_condition{condition="overloaded"}[1m]) > 0
-        for: 2m
+        expr: |
+          max without (class) (rate(consul_lictor_queue_delay_sum[3m]) / rate(consul_lictor_queue_delay_count[3m]) > 250
+            or rate(consul_lictor_queue_refused[3m]) > 0)
+        for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Requests wait at {{ $labels.instance }}, or are refused. `lictor troubles` names the callers that cause it.'

@@ -198,15 +198,20 @@ tests:
   - name: an overload alerts, and a burst does not
     interval: 1m
     input_series:
-      - { series: 'consul_lictor_condition{instance="s1", condition="overloaded"}', values: 1x5 }
-      - { series: 'consul_lictor_condition{instance="s2", condition="overloaded"}', values: _x4 1 stale }
-      - { series: 'consul_lictor_condition{instance="s3", condition="disk-low"}', values: 1x5 }
+      - { series: 'consul_lictor_queue_delay_sum{instance="s1", class="write"}', values: 0+9000x10 }
+      - { series: 'consul_lictor_queue_delay_count{instance="s1", class="write"}', values: 0+10x10 }
+      - { series: 'consul_lictor_queue_refused{instance="s2", class="background"}', values: 0+1x10 }
+      - { series: 'consul_lictor_queue_refused{instance="burst", class="read"}', values: 0x8 500 500 }
+      - { series: 'consul_lictor_queue_delay_sum{instance="busy", class="read"}', values: 0+9000x10 }
+      - { series: 'consul_lictor_queue_delay_count{instance="busy", class="read"}', values: 0+1000x10 }
     alert_rule_test:
       - alertname: LictorServerOverloaded
-        eval_time: 5m
+        eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: warning, instance: s1, condition: overloaded }
+          - exp_labels: { severity: warning, instance: s1 }
             exp_annotations: { summary: 'Requests wait at s1, or are refused. `lictor troubles` names the callers that cause it.' }
+          - exp_labels: { severity: warning, instance: s2 }
+            exp_annotations: { summary: 'Requests wait at s2, or are refused. `lictor troubles` names the callers that cause it.' }
 
   - name: lasting problems of an agent name it
     interval: 1m
