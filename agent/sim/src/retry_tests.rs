@@ -61,7 +61,10 @@ fn a_held_write_is_served_as_soon_as_there_is_a_leader() {
             world.net.heal();
         }
         assert!(world.run_until(5 * SECOND, |world| world.leader().is_some()));
-        assert!(world.run_until(100 * MS, |world| world.history[op].ended.is_some()), "seed {seed}");
+        let elected = world.now;
+        world.run(2 * SECOND);
+        let delay = world.history[op].ended.as_ref().unwrap().0.saturating_sub(elected);
+        assert!(delay < 200 * MS, "seed {seed}: {delay} ns");
         assert_eq!(world.history[op].reply.as_ref().unwrap().status, 200);
     }
 }

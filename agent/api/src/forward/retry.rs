@@ -19,6 +19,8 @@ pub(crate) const BLOCKED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duratio
 pub(crate) const SERVER_HOLD: Duration = Duration::from_millis(1500);
 const _: () = assert!(SERVER_HOLD.as_millis() < BLOCKED_MIN.as_millis());
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
+/// A server retries only at its leader, and is not told when a new one becomes ready.
+const SERVER_RETRY_MAX: Duration = Duration::from_millis(160);
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,12 +151,13 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
             Decision::Done(()) | Decision::Unknown => return Ok(None),
             Decision::GiveUp(reason) => return Err(reason),
             Decision::Retry(delay) if reason == Some(Unserved::Busy) => retry_delay(host, delay),
+            Decision::Retry(delay) if host.facts().config.server => delay.min(SERVER_RETRY_MAX),
             // The time that a server has held the attempt counts, or a failover would take longer.
             Decision::Retry(delay) => stretched(host, delay).saturating_sub(now.since(begun)),
         };
         host.pause(delay.min(retry.hold_until.since(now)), leadership).await;
         if host.leadership() != leadership {
-            // A new leader is ready in a moment.
+            // A new leader is usually ready in a moment.
             retry.backoff = RETRY;
         }
         begun = host.now();

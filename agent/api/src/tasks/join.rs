@@ -4,7 +4,7 @@ use crate::host::{ClusterMember, Host, sleep, unless};
 use crate::state::signal::Signal;
 use crate::wan;
 use futures_util::future::join;
-use lictor_base::backoff::{Backoff, stretch};
+use lictor_base::backoff::Backoff;
 use lictor_base::redact;
 use lictor_config::WanConfig;
 use lictor_core::act::AgentAction;
@@ -58,14 +58,14 @@ trait Pool: Sync {
 async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> String {
     let start = host.now();
     let interval = interval.max(FIRST_DELAY);
-    let mut backoff = Backoff::new(FIRST_DELAY, interval);
+    // Twice the interval, since a backoff shortens its delays by up to half.
+    let backoff_from = |first| Backoff::new(first, interval.saturating_mul(2));
+    let mut backoff = backoff_from(FIRST_DELAY);
     loop {
         while pool.needs_attempt() {
-            let size = pool.size();
-            // After a restore, the leader gives agents only a minute to find it.
-            backoff.set_max(interval / stretch(size));
-            let delay = backoff.stretched_delay(size, &mut host.rng());
-            let next = host.now() + delay;
+            // No longer in a large pool: after a restore, the leader gives agents only a minute to find it.
+            let delay = backoff.stretched_delay(pool.size(), &mut host.rng()).min(interval);
+            let next = host.now() + delay + host.rng().span(delay / 4);
             if let Err(problem) = pool.attempt().await {
                 if retry_max > 0 && !pool.has_joined() && host.now().since(start) >= interval.saturating_mul(retry_max)
                 {
@@ -78,7 +78,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
         until(host, interval, || pool.needs_attempt()).await;
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
         let delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
-        backoff = Backoff::new(delay, interval);
+        backoff = backoff_from(delay);
         sleep(host, host.rng().span(delay)).await;
     }
 }
