@@ -2,12 +2,14 @@
 //!
 //! Each request needs a start. The server grants so many of those in one round of its event loop that a round takes
 //! about [`ROUND_TIME`], which is then all that consensus and urgent requests wait for. A large read also needs a place
-//! among the few in progress, and a write room in the log. The queues are in [`state::admission`](crate::state::admission).
+//! among the few in progress, and a write room in the log. A large write first waits at the agent that forwards it.
+//! The queues are in [`state::admission`](crate::state::admission).
 
 use crate::acl::Principal;
 use crate::call::{Call, Reply};
 use crate::forward::{CALL_TIMEOUT, RequestContext, unserved_response};
 use crate::host::{Host, Operation, sleep, unless};
+use crate::http::options;
 use crate::http::route::ServedBy;
 use crate::state::admission::{Admission, Class, Gate, Permit, Requester};
 use lictor_base::time::Instant;
@@ -28,10 +30,12 @@ const STARTS_FIRST: usize = 64;
 const HANDSHAKE_COST: usize = 8;
 /// What a log entry counts beside its size, in bytes. It limits the number of small writes in progress.
 const ENTRY_COST: usize = 2 << 10;
+/// A smaller body is forwarded without a wait, in bytes.
+const UPLOAD_MIN: usize = 4 << 10;
 /// How often requests that have waited too long are refused.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
-pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 /// The routes of [`Class::Health`], by the beginning of their paths. Operators need theirs to end an overload.
 const URGENT_PATHS: [&str; 7] = [
     "/v1/session/renew/",
@@ -144,6 +148,32 @@ pub(crate) async fn large_read<'a, H: Host>(
     Ok(Some(gates.large_reads.permit(1, host.now())))
 }
 
+/// Waits until a large request may be forwarded to the leader. It is dropped here for free if its client gives up.
+pub(crate) async fn upload<'a, H: Host>(
+    host: &'a H,
+    request: &RequestContext<'_>,
+) -> Result<Option<Permit<'a>>, Unserved> {
+    let size = request.call.body.len();
+    let is_upload = size > UPLOAD_MIN
+        && request.route.served_by == ServedBy::Catalog
+        && !host.view().leading
+        // A slow link to another datacenter must not delay this one.
+        && options::remote_datacenter(host.facts(), request.call).is_none();
+    let Some(state) = host.state().filter(|_| is_upload) else { return Ok(None) };
+    let gate = &state.admission().uploads;
+    pass(host, gate, class_of_call(request), size, request.deadline, || requester_of(host, request)).await?;
+    Ok(Some(gate.permit(size, host.now())))
+}
+
+/// Delays and counts the refusal of a large request for which this server has no memory.
+pub async fn refuse_upload<H: Host>(host: &H, agent: Option<&str>) {
+    sleep(host, REFUSAL_DELAY).await;
+    if let Some(gates) = gates(host) {
+        let requester = Requester { agent: agent.map(NodeName::from), ..Requester::default() };
+        gates.record_refusal(Class::Write, requester, REFUSAL_DELAY, host.now());
+    }
+}
+
 /// Proposes a command once the log has room for it. `call` is the HTTP request that it comes from.
 pub(crate) async fn write<H: Host>(
     host: &H,
@@ -217,10 +247,13 @@ pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
 fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
     // Only a valid token counts, or random ones would give a caller any number of turns.
     let resolver = host.speakers();
-    let caller =
-        resolver.enabled().then(|| resolver.identify(host.view().store.acl(), &request.secret, host.unix_ms()));
+    let caller = match (resolver.enabled(), host.facts().config.server) {
+        (false, _) => None,
+        (true, true) => resolver.identify(host.view().store.acl(), &request.secret, host.unix_ms()).ok(),
+        (true, false) => resolver.told(&request.secret, host.now(), host.unix_ms()).map(|(caller, _)| caller),
+    };
     Requester {
-        token: caller.and_then(|caller| accessor(&caller.ok()?.who)),
+        token: caller.and_then(|caller| accessor(&caller.who)),
         address: request.call.source,
         agent: request.call.agent.clone(),
     }

@@ -1,30 +1,35 @@
 //! Servers with more clients than they can serve at once.
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Agent, Cluster, until};
 use futures_util::future::join_all;
 use rlimit::Resource;
 use tokio::net::TcpStream;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_burst_of_large_writes_waits_in_its_class_and_none_is_refused() {
+async fn a_burst_of_large_writes_waits_at_its_agent_and_at_the_leader_and_none_is_refused() {
     let cluster = Cluster::new();
     let metrics = "-hcl=telemetry { prometheus_retention_time = \"1m\" }";
     let server = cluster.agent(1, "s1", &["-server", "-bootstrap-expect=1", metrics]);
     cluster.leader(std::slice::from_ref(&server)).await;
+    let client = cluster.agent(2, "c2", &[&format!("-retry-join={}", server.ip), metrics]);
+    until("a write", async || cluster.put(&client, "/v1/kv/a", "").await.ok().filter(|(code, _)| *code == 200)).await;
     let value = "x".repeat(400_000);
-    let metric = async |name: &str| {
-        let (_, text) = cluster.get(&server, "/v1/agent/metrics?format=prometheus").await.unwrap();
-        let line = text.lines().find_map(|line| line.strip_prefix(&format!("consul_lictor_queue_{name} ")));
+    let metric = async |agent: &Agent, name: &str| {
+        let (_, text) = cluster.get(agent, "/v1/agent/metrics?format=prometheus").await.unwrap();
+        let prefix = format!("consul_lictor_queue_{name}{{class=\"write\"}} ");
+        let line = text.lines().find_map(|line| line.strip_prefix(&prefix));
         line.unwrap_or_else(|| panic!("no {name} in {text}")).parse::<f64>().unwrap()
     };
-    until("writes to wait", async || {
-        for response in join_all((0..40).map(|_| cluster.put(&server, "/v1/kv/large", value.clone()))).await {
-            assert_eq!(response.unwrap(), (200, "true".to_owned()));
-        }
-        (metric("delay_count{class=\"write\"}").await > 0.0).then_some(())
-    })
-    .await;
-    assert_eq!(metric("refused{class=\"write\"}").await, 0.0);
+    for agent in [&server, &client] {
+        until("writes to wait", async || {
+            for response in join_all((0..60).map(|_| cluster.put(agent, "/v1/kv/large", value.clone()))).await {
+                assert_eq!(response.unwrap(), (200, "true".to_owned()));
+            }
+            (metric(agent, "delay_count").await > 0.0).then_some(())
+        })
+        .await;
+        assert_eq!(metric(agent, "refused").await, 0.0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

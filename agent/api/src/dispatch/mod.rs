@@ -162,6 +162,11 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
 /// Attempts a request, with retries, until it is served or given up.
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
     admission::start_call(host, request).await?;
+    let upload = admission::upload(host, request).await?;
+    if upload.is_some() && host.state().is_some_and(|state| state.admission().uploads.is_waited_for()) {
+        // A client agent tells the waiting callers apart only by the tokens that it has resolved.
+        let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
+    }
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
     // The sender repeats a large read outside its batch, and has other sources for one that may be stale.
     let is_final = |reason| match reason {

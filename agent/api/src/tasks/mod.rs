@@ -70,7 +70,7 @@ pub enum Task {
     Verdicts,
     /// Keeps critical instances registered while their service is below its minimum.
     Protection,
-    /// Lets the requests that wait at a server start, or refuses them.
+    /// Lets the requests that wait in queues start, or refuses them.
     Admission,
     /// Runs the bridge to Consul, which `lictor-migrate` has.
     Bridge,
@@ -103,7 +103,7 @@ impl Task {
             (Self::Monitor, true),
             (Self::Verdicts, config.server),
             (Self::Protection, true),
-            (Self::Admission, config.server),
+            (Self::Admission, true),
             (Self::Bridge, config.server),
             (Self::Contacts, true),
             (Self::Starvation, config.server),

@@ -15,7 +15,7 @@ use super::signal::{Listener, Signal};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, NodeName};
-use statistics::Statistics;
+use statistics::{Statistics, WaitEnd};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -26,6 +26,9 @@ use uuid::Uuid;
 const LARGE_READS_MAX: usize = 32;
 /// Maximum size of the writes in progress, in bytes. An urgent write is committed behind these, and no others.
 const LOG_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of the large requests that an agent has forwarded, in bytes. More would only wait at the leader, and
+/// delay the small ones on the same connection.
+const UPLOAD_BYTES_MAX: usize = 8 << 20;
 
 /// The kinds of work, the most urgent first. Consensus has no class, because it never waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,13 +107,14 @@ struct Shared {
     attention: Mutex<Signal>,
 }
 
-/// The gates of one server.
+/// The gates of one agent. Client agents use only `uploads`.
 #[derive(Debug)]
 pub struct Admission {
     /// CPU time: so many requests may start in one round of the event loop.
     pub(crate) starts: Gate,
     pub(crate) large_reads: Gate,
     pub(crate) log: Gate,
+    pub(crate) uploads: Gate,
     shared: Arc<Shared>,
 }
 
@@ -122,14 +126,20 @@ impl Default for Admission {
             starts: Gate::new(usize::MAX, &shared),
             large_reads: Gate::new(LARGE_READS_MAX, &shared),
             log: Gate::new(LOG_BYTES_MAX, &shared),
+            uploads: Gate::new(UPLOAD_BYTES_MAX, &shared),
             shared,
         }
     }
 }
 
 impl Admission {
-    pub(crate) const fn gates(&self) -> [&Gate; 3] {
-        [&self.starts, &self.large_reads, &self.log]
+    pub(crate) const fn gates(&self) -> [&Gate; 4] {
+        [&self.starts, &self.large_reads, &self.log, &self.uploads]
+    }
+
+    /// Counts a request that was refused before it reached a gate.
+    pub(crate) fn record_refusal(&self, class: Class, requester: Requester, waited: Duration, now: Instant) {
+        lock(&self.shared.statistics).record(class, requester, WaitEnd::Refused, waited, now);
     }
 
     /// Completes when a gate gets its first waiting request, or half of a round is used.

@@ -221,7 +221,7 @@ impl Connection {
 
     async fn unary(&self, request: Unary, body: Incoming) -> Result<Message, PortError> {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
-            sleep(admission::REFUSAL_DELAY).await;
+            admission::refuse_upload(&*self.dispatcher, self.caller.name()).await;
             return request.busy().map(Message::from);
         };
         self.serve(request, body).await
