@@ -1,7 +1,7 @@
 //! Decides when a server begins a request: at once, after more urgent ones, or not at all.
 //!
 //! Each request needs a start. The server grants so many of those in one round of its event loop that a round takes
-//! about [`ROUND_TIME`], which is then all that consensus and urgent requests wait for. A large read also needs a place
+//! about `ROUND_TIME`, which is then all that consensus and urgent requests wait for. A large read also needs a place
 //! among the few in progress, and a write room in the log. A large write first waits at the agent that forwards it.
 //! The queues are in [`state::admission`](crate::state::admission).
 

@@ -1,6 +1,6 @@
 //! The queues in which requests wait at a server that cannot serve them all at once.
 //!
-//! There is one [`Gate`] for each scarce resource. While it has room, passing it costs a lock and no wait.
+//! There is one gate for each scarce resource. While it has room, passing it costs a lock and no wait.
 
 mod fair_queue;
 mod gate;
