@@ -13,7 +13,8 @@ const SERVERS: [usize; 3] = [0, 1, 2];
 const CLIENT: usize = 3;
 
 fn cluster(algorithm: Algorithm, seed: u64, level: Option<u32>) -> World {
-    let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), 1));
+    // With the usual drift, the day of one server is minutes longer than that of another.
+    let mut world = World::new(Setup { drift: 100_000, ..Setup::new(algorithm, seed, SERVERS.len(), 1) });
     for node in 0..world.nodes.len() {
         world.nodes[node].level = level;
         world.start(node);
