@@ -1,5 +1,5 @@
-//! Limits the share of the agent's thread that lists of members take, so that a server goes on with consensus while a
-//! fleet joins. The work is estimated from the size of a list, and corrected by how late the next timer runs.
+//! Limits the share of one core that lists of members take, so that a server goes on with its other work while a fleet
+//! joins. The work is estimated from the size of a list, and corrected by when its job ends or the next timer runs.
 
 use super::core::Gossip;
 use super::timers::Task;
@@ -12,14 +12,16 @@ pub(super) const SHORT_LIST_ROWS: usize = 64;
 /// About the encoded size of such a list.
 pub(super) const SHORT_LIST_BYTES: usize = SHORT_LIST_ROWS * ROW_BYTES;
 /// The usual size of a member with its tags.
-const ROW_BYTES: usize = 256;
+pub(super) const ROW_BYTES: usize = 256;
 /// The work of building and encoding a list, and of decoding and merging one, for each byte.
-const SENDING_COST: Duration = Duration::from_nanos(6);
+const SENDING_COST: Duration = Duration::from_nanos(3);
 const RECEIVING_COST: Duration = Duration::from_nanos(20);
 /// Lists take one part in this many of the time.
 const SHARE: u32 = 4;
 /// This much work may be done without a pause.
 const BURST: Duration = Duration::from_millis(10);
+/// Maximum number of jobs from which no further list is begun.
+const JOBS_MAX: usize = 2;
 /// Shorter work cannot be measured by a timer.
 const MEASURED_MIN: Duration = Duration::from_millis(2);
 /// A timer that is later than this shows that the process was paused.
@@ -35,11 +37,22 @@ pub(super) struct ListBudget {
     reserved_until: Instant,
     /// Requests that were deferred since the host last asked.
     deferred: u64,
+    /// Jobs that the host has not finished.
+    jobs: usize,
 }
 
 impl ListBudget {
     pub(super) fn has_room(&self, now: Instant) -> bool {
-        self.balanced_at.since(now) <= BURST * SHARE
+        self.balanced_at.since(now) <= BURST * SHARE && self.jobs < JOBS_MAX
+    }
+
+    pub(super) const fn begin_job(&mut self) {
+        self.jobs += 1;
+    }
+
+    pub(super) fn end_job(&mut self, start: Instant, now: Instant) {
+        self.jobs = self.jobs.saturating_sub(1);
+        self.measure(start, now);
     }
 
     /// Whether a request for a list must wait. If so, it is counted.
@@ -56,7 +69,8 @@ impl ListBudget {
 
     /// The delay for a joiner that waits for a list of `rows` members. Joiners return one after another.
     pub(super) fn reserve(&mut self, now: Instant, rows: usize, rng: &mut Rng) -> Duration {
-        let delay = self.backlog(now);
+        // While jobs run, the time alone may show no backlog.
+        let delay = self.backlog(now).max(BURST);
         if delay >= DELAY_MAX {
             return DELAY_MAX - rng.span(DELAY_MAX / 2);
         }
@@ -88,6 +102,11 @@ impl Gossip {
     /// Whether a request for this agent's list must wait.
     pub(super) fn defers_list(&mut self, now: Instant) -> bool {
         self.has_long_list() && self.budget.defers(now)
+    }
+
+    /// Only a list is this long, and even to refuse it would take decoding it.
+    pub(super) fn defers_request(&mut self, now: Instant, body: &[u8]) -> bool {
+        body.len() > SHORT_LIST_BYTES && self.budget.defers(now)
     }
 
     /// Charges the bytes that were decoded and encoded to the budget.

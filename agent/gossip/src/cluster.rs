@@ -56,14 +56,14 @@ impl Gossip {
 
     /// Notes a client agent's servers after a change of the members.
     pub(super) fn update_history(&mut self) {
-        if !is_server(&self.meta.tags) && self.has_servers() && self.cluster.history.update(self.table.members()) {
+        if !is_server(&self.meta.tags) && self.has_servers() && self.cluster.history.update(self.table.servers()) {
             self.out.push(Output::History(self.cluster.history.clone()));
         }
     }
 
     /// The clusters whose backups were restored into this one, as its live servers say.
     pub(super) fn predecessors(&self) -> Vec<Lineage> {
-        let others = self.table.members().filter(|member| member.is_live()).map(|member| &member.tags);
+        let others = self.table.servers().filter(|member| member.is_live()).map(|member| &member.tags);
         let list = std::iter::once(&self.meta.tags).chain(others).find_map(|tags| tags.get(PREDECESSORS_TAG));
         list.into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse).collect()
     }
@@ -80,12 +80,12 @@ impl Gossip {
 
     /// Whether this start of a member is known to be in another cluster.
     pub(super) fn is_excluded(&self, identity: &Identity) -> bool {
-        self.table.foreign.get(&identity.id).is_some_and(|counter| *counter >= identity.counter)
+        self.table.is_excluded(identity)
     }
 
     /// The live servers that have a log of this cluster.
     pub(super) fn servers(&self) -> impl Iterator<Item = SocketAddr> {
-        let others = self.table.members().filter(|member| member.is_live() && member.tags.contains_key(CLUSTER_TAG));
+        let others = self.table.servers().filter(|member| member.is_live() && member.tags.contains_key(CLUSTER_TAG));
         self.meta.has_log().then(|| self.me().address).into_iter().chain(others.map(|member| member.address))
     }
 
@@ -168,9 +168,10 @@ impl Gossip {
         for meta in decided.cloned().collect::<Vec<_>>() {
             self.update_foreign(now, &meta);
             // It has not left, and may follow. A leader would delete its node from a restored catalog.
-            if self.table.foreign.contains_key(&meta.id) {
-                self.table.entries.entry(meta.id).and_modify(|entry| entry.pruned = true);
-                self.dirty.insert(meta.id);
+            if self.table.foreign.contains_key(&meta.id)
+                && let Some(entry) = self.table.entries.get_mut(&meta.id)
+            {
+                entry.pruned = true;
             }
         }
     }
@@ -178,8 +179,12 @@ impl Gossip {
     /// Treats a member whose metadata names another cluster as having left. Only the metadata is rebroadcast: an
     /// earlier release would carry a leave or a failure into that cluster.
     pub(super) fn update_foreign(&mut self, now: Instant, meta: &NodeMeta) {
-        self.table.foreign.remove(&meta.id);
-        if !self.is_foreign(meta.lineage()) {
+        let was_foreign = self.table.foreign.remove(&meta.id).is_some();
+        let is_foreign = self.is_foreign(meta.lineage());
+        if was_foreign || is_foreign {
+            self.dirty.insert(meta.id);
+        }
+        if !is_foreign {
             return;
         }
         let is_listed = self.table.reported(meta.id).is_some();
@@ -214,6 +219,7 @@ impl Gossip {
         self.checks.clear();
         self.updates.clear();
         self.broadcasts.clear();
+        self.client_metas.clear();
         self.raise_counter(now, self.me().counter);
         self.set_lineage(now, lineage);
     }

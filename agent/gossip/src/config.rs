@@ -76,7 +76,7 @@ impl GossipConfig {
             packet_size_max: 1400,
             body_size_max: 8 << 20,
             probed_max: 256,
-            members_max: 16_384,
+            members_max: 20_480,
             dials_max: 128,
         }
     }

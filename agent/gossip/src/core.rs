@@ -9,13 +9,16 @@ use super::diagnosis::Symptoms;
 use super::digest::DigestState;
 use super::exchange::PendingDial;
 use super::identity::{Codec, Identity};
+use super::job::ListJob;
 use super::join::PendingJoin;
 use super::keyring::{KeyLengthError, Keyring};
 use super::lineage::{LINEAGE_TAG, Lineage};
 use super::link::Link;
 use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
+use super::missing::MissingMetas;
 use super::output::{MemberEvent, Output, UnknownMember};
+use super::pacing::Pacing;
 use super::probing::ProbeTracker;
 use super::queue::{BroadcastQueue, Key};
 use super::rekey::Rekeying;
@@ -26,6 +29,7 @@ use super::timers::{Task, Timers};
 use super::user_event::Events;
 use super::vivaldi::Vivaldi;
 use super::wire::{self, Item, Left, NodeMeta};
+use bytes::Bytes;
 use foca::{Foca, NoCustomBroadcast};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -38,8 +42,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Delay before an urgent broadcast is gossiped, instead of waiting for the next round.
-const URGENT_DELAY: Duration = Duration::from_millis(10);
+/// Maximum number of client agents whose metadata waits to be gossiped. More take so long that a list is cheaper.
+const CLIENT_METAS_MAX: usize = 128;
 /// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
 /// healed.
 const RECONNECTS_ALONE: u32 = 6;
@@ -102,8 +106,12 @@ pub struct Gossip {
     pub(super) probed: Vec<Identity>,
     /// Pending SWIM updates (alive, suspect, down), piggybacked on foca's messages.
     pub(super) updates: BroadcastQueue,
-    /// Pending broadcasts of our own items: metadata, leaves, suspect messages and user events.
+    /// Pending broadcasts of our own items: leaves, suspect messages, user events, and the metadata of servers and of
+    /// this agent.
     pub(super) broadcasts: BroadcastQueue,
+    /// Pending broadcasts of the other metadata, which take the room that is left.
+    pub(super) client_metas: BroadcastQueue,
+    pub(super) missing: MissingMetas,
     pub(super) events: Events,
     pub(super) seal: Seal,
     pub(super) timers: Timers,
@@ -122,6 +130,10 @@ pub struct Gossip {
     pub(super) joins: BTreeMap<u64, PendingJoin>,
     pub(super) merges: VecDeque<Merge>,
     pub(super) budget: ListBudget,
+    /// Jobs that the host has yet to take; `None` if it runs none.
+    pub(super) jobs: Option<Vec<ListJob>>,
+    /// Responses that the host has yet to take, with their tickets.
+    pub(super) responses: Vec<(u64, Bytes)>,
     /// A join has brought a long list since the last periodic push/pull.
     pub(super) has_fresh_list: bool,
     /// Keyring operations in progress, by ticket.
@@ -136,7 +148,7 @@ pub struct Gossip {
     pub(super) dirty: BTreeSet<Uuid>,
     /// Whether the next gossip round should start almost at once.
     pub(super) urgent: bool,
-    next_gossip: Option<Instant>,
+    pub(super) pacing: Pacing,
     /// The list differs from the one that was last reported.
     changed: bool,
     /// Earliest time of the next report of the list; `None`: at once.
@@ -174,6 +186,8 @@ impl Gossip {
             probed: Vec::new(),
             updates: BroadcastQueue::default(),
             broadcasts: BroadcastQueue::default(),
+            client_metas: BroadcastQueue::with_limit(CLIENT_METAS_MAX),
+            missing: MissingMetas::default(),
             events: Events::default(),
             seal,
             timers: Timers::default(),
@@ -188,6 +202,8 @@ impl Gossip {
             joins: BTreeMap::new(),
             merges: VecDeque::new(),
             budget: ListBudget::default(),
+            jobs: None,
+            responses: Vec::new(),
             has_fresh_list: false,
             rekeying: BTreeMap::new(),
             key_reservation: None,
@@ -195,7 +211,7 @@ impl Gossip {
             last_id: 0,
             dirty: BTreeSet::new(),
             urgent: false,
-            next_gossip: None,
+            pacing: Pacing::default(),
             changed: false,
             next_report: None,
             out: vec![Output::Changed],
@@ -292,6 +308,7 @@ impl Gossip {
 
     /// Runs all timers that have expired.
     pub fn timer(&mut self, now: Instant) {
+        self.allow_for_lateness(now);
         while let Some(task) = self.timers.due(now) {
             self.run_task(now, task);
             self.flush(now);
@@ -306,12 +323,7 @@ impl Gossip {
             // The remaining tasks stop once this agent has begun to leave.
             _ if self.phase != Phase::Present => {}
             Task::Foca(timer) => self.on_foca_timer(now, timer),
-            Task::Gossip => {
-                if self.next_gossip.is_some_and(|at| at <= now) {
-                    self.next_gossip = None;
-                    self.drive_foca(now, |foca, effects| foca.gossip(effects));
-                }
-            }
+            Task::Gossip => self.gossip_round(now),
             Task::PushPull => {
                 let has_fresh_list = std::mem::take(&mut self.has_fresh_list);
                 if !self.can_skip_push_pull(now) && !has_fresh_list && self.budget.has_room(now) {
@@ -340,7 +352,7 @@ impl Gossip {
                     self.start_check(now, identity, CheckPurpose::Exited(incarnation));
                 }
             }
-            Task::FetchMeta(id) => self.fetch_meta(now, id),
+            Task::FetchMetas => self.fetch_metas(now),
             Task::Merge => self.continue_merge(now),
             Task::Offers => self.use_offers(now),
             Task::MeasureList(start) => self.budget.measure(start, now),
@@ -378,6 +390,7 @@ impl Gossip {
         }
         let item = self.announce_leave();
         self.broadcasts.clear();
+        self.client_metas.clear();
         self.broadcasts.push(Key::Left(self.meta.id), u32::MAX, || item);
         self.phase = Phase::Leaving;
         self.out.push(Output::Changed);
@@ -453,7 +466,9 @@ impl Gossip {
             self.payload_size_max().saturating_sub(2 + CLUSTER_ITEM_SIZE + self.foca_config.max_packet_size.get());
         if bytes.len() + 2 <= size_max {
             let transmits = self.retransmit_limit();
-            self.broadcasts.push(Key::NodeMeta(meta.id), transmits, || bytes);
+            let is_preferred = meta.id == self.meta.id || is_server(&meta.tags);
+            let queue = if is_preferred { &mut self.broadcasts } else { &mut self.client_metas };
+            queue.push(Key::NodeMeta(meta.id), transmits, || bytes);
             self.urgent = true;
         }
     }
@@ -500,13 +515,9 @@ impl Gossip {
         if self.phase != Phase::Present {
             return;
         }
-        let has_pending = !self.updates.is_empty() || !self.broadcasts.is_empty();
+        let has_pending = !self.updates.is_empty() || !self.broadcasts.is_empty() || !self.client_metas.is_empty();
         if has_pending && self.table.live_count() > 0 {
-            let at = now + if self.urgent { URGENT_DELAY } else { self.config.gossip_period };
-            if self.next_gossip.is_none_or(|next| next > at) {
-                self.next_gossip = Some(at);
-                self.timers.set(at, Task::Gossip);
-            }
+            self.schedule_round(now);
         }
         self.urgent = false;
     }
@@ -534,9 +545,7 @@ impl Gossip {
         if entry.is_live() {
             entry.pruned = false;
             if !self.table.metas.contains_key(&id) {
-                let delay = Duration::from_millis(500);
-                let at = now + delay + self.rng.span(delay);
-                self.timers.set(at, Task::FetchMeta(id));
+                self.note_missing_meta(now, id);
             }
         }
         let Some(event) = self.table.refresh(id) else { return };

@@ -171,7 +171,15 @@ impl CompatibilityProbe {
         let from = Identity { id: Uuid::nil(), counter: 0, address: ([0, 0, 0, 0], 0).into() };
         let datacenter = self.datacenter.clone();
         let label = String::new();
-        let state = PushPull { datacenter, label, from, rows: Vec::new(), event_clock: 0, events: Vec::new() };
+        let state = PushPull {
+            datacenter,
+            label,
+            from,
+            rows: Vec::new(),
+            event_clock: 0,
+            events: Vec::new(),
+            adds_list: false,
+        };
         let content = Request::PushPull { target: Uuid::nil(), state };
         self.seal.wrap(Kind::Request, &wire::write(&Numbered { number: 1, content }))
     }
@@ -179,7 +187,7 @@ impl CompatibilityProbe {
     /// # Errors
     /// Why the member would refuse a join.
     pub fn read(&self, response: &[u8]) -> Result<(), JoinError> {
-        match Gossip::decode_response(&self.seal, 1, response)?.0 {
+        match crate::message::decode_response(&self.seal, 1, response)?.0 {
             Response::Refused(JoinRefused::NotMe) => Ok(()),
             Response::Refused(why) => Err(why.into()),
             _ => Err(JoinError::Unreadable),

@@ -21,8 +21,6 @@ const REPAIRS_MAX: u32 = 2;
 #[derive(Debug, Default)]
 pub(super) struct DigestState {
     last_change: Instant,
-    /// The digest of the other members, cached because it takes a pass over all of them.
-    others: Option<Digest>,
     /// The digest that came with the last ack.
     received: Option<Digest>,
     /// The clock of user events at the last periodic push/pull.
@@ -37,22 +35,29 @@ pub(super) struct DigestState {
 impl DigestState {
     pub(super) const fn note_change(&mut self, now: Instant) {
         self.last_change = now;
-        self.others = None;
         self.mismatches = 0;
     }
 }
 
 impl Digest {
-    /// Adds a member. The sum does not depend on the order, because each agent adds its own row last.
-    fn with_member(self, identity: Identity, meta: Option<&NodeMeta>, state: MemberState) -> Self {
+    /// The digest of one member. That of a list is their sum, which does not depend on the order.
+    pub(super) fn of(identity: Identity, meta: Option<&NodeMeta>, state: MemberState) -> Self {
         let start = (identity, meta.map(NodeMeta::revision));
         let live = if matches!(state, MemberState::Live(..)) { checksum(&start) } else { 0 };
-        Self { live: self.live.wrapping_add(live), all: self.all.wrapping_add(checksum(&(start, state))) }
+        Self { live, all: checksum(&(start, state)) }
+    }
+
+    pub(super) const fn plus(self, other: Self) -> Self {
+        Self { live: self.live.wrapping_add(other.live), all: self.all.wrapping_add(other.all) }
+    }
+
+    pub(super) const fn minus(self, other: Self) -> Self {
+        Self { live: self.live.wrapping_sub(other.live), all: self.all.wrapping_sub(other.all) }
     }
 }
 
 #[derive(Clone, Copy, Serialize)]
-enum MemberState {
+pub(super) enum MemberState {
     Live(WireState, u16),
     Down { left: bool, pruned: bool },
 }
@@ -63,27 +68,14 @@ fn checksum(record: &impl Serialize) -> u32 {
 
 impl Gossip {
     /// The digest of the local list; `None` while the list is settling.
-    pub(super) fn digest(&mut self, now: Instant) -> Option<Digest> {
+    pub(super) fn digest(&self, now: Instant) -> Option<Digest> {
         let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
         if now.since(self.digests.last_change) < settling {
             return None;
         }
-        let others = self.digests.others.unwrap_or_else(|| self.digest_of_others());
-        self.digests.others = Some(others);
-        let digest =
-            others.with_member(self.me(), Some(&self.meta), MemberState::Live(WireState::Alive, self.incarnation));
+        let own = Digest::of(self.me(), Some(&self.meta), MemberState::Live(WireState::Alive, self.incarnation));
+        let digest = self.table.digest().plus(own);
         Some(Digest { all: digest.all.wrapping_add(checksum(&self.events.clock())), ..digest })
-    }
-
-    fn digest_of_others(&self) -> Digest {
-        let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity));
-        entries.fold(Digest::default(), |digest, entry| {
-            let state = match entry.is_live() {
-                true => MemberState::Live(entry.state.into(), entry.incarnation),
-                false => MemberState::Down { left: entry.has_left(), pruned: entry.pruned },
-            };
-            digest.with_member(entry.identity, self.table.metas.get(&entry.identity.id), state)
-        })
     }
 
     /// Compares the digest of an ack with the local one, and starts a push/pull after repeated mismatches.

@@ -1,13 +1,13 @@
 //! Requests and responses over TCP: push/pull and the fallback probe. The host opens the connections.
 
-use super::budget::SHORT_LIST_BYTES;
 use super::core::{Gossip, Phase};
 use super::identity::{Identity, WireState};
+use super::job::Work;
 use super::lineage::Lineage;
-use super::merge::SLICE_ROWS;
-use super::output::{DialError, JoinError, Output};
-use super::seal::{Kind, OpenError, Seal};
-use super::table::{Entry, MemberUpdate};
+use super::message::{self, IncomingRequest, IncomingResponse, OutgoingMessage, Protection, RequestContent};
+use super::output::{DialError, JoinError};
+use super::seal::{Kind, OpenError};
+use super::table::MemberUpdate;
 use super::timers::Task;
 use super::wire::{
     self, Deferral, JoinKind, JoinRefused, JoinStep, Numbered, PushPull, Request, RequestOrigin, Response, Row,
@@ -17,7 +17,6 @@ use foca::{Header, Message, State};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
-use std::time::Duration;
 use uuid::Uuid;
 
 /// A response, and for a join that must wait, its trailer.
@@ -43,6 +42,8 @@ pub(super) enum DialPurpose {
         target: Identity,
         number: u8,
     },
+    /// The request for a list in place of missing metadata.
+    Pull,
     /// The ping of a dead member.
     Reconnect(Identity),
     /// A push/pull by name.
@@ -74,21 +75,24 @@ impl Gossip {
         let dial = self.last_id;
         let number = self.rng.number();
         // Keys never travel in plain text.
-        let wrap = if matches!(request, Request::Keys { .. }) { Seal::wrap_encrypted } else { Seal::wrap };
+        let protection =
+            if matches!(request, Request::Keys { .. }) { Protection::Encrypted } else { Protection::Configured };
         let kind =
             if let DialPurpose::Join { ticket, .. } = purpose { self.kind_of(ticket) } else { JoinKind::Remembered };
-        // Skipped for the frequent probes, since finding the servers takes a pass over all members.
-        let has_servers = !matches!(request, Request::Ping { .. } | Request::Keys { .. }) && self.has_servers();
-        let origin = RequestOrigin { kind, lineage: self.cluster.lineage, has_servers };
-        let mut payload = wire::write(&(Numbered { number, content: request }, origin));
-        if let DialPurpose::Join { ticket, .. } = purpose {
-            payload.extend(wire::write(&self.step_of(ticket, to)));
+        let origin = RequestOrigin { kind, lineage: self.cluster.lineage, has_servers: self.has_servers() };
+        let payload = wire::write(&Numbered { number, content: &request });
+        let mut message = OutgoingMessage::new(Kind::Request, protection, payload);
+        if let Some(state) = request.state().filter(|state| state.adds_list) {
+            message.add_list(state, self.table.list(now));
         }
-        self.charge(now, 0, payload.len());
-        let body = Bytes::from(wrap(&mut self.seal, Kind::Request, &payload));
+        message.add_trailer(&origin);
+        if let DialPurpose::Join { ticket, .. } = purpose {
+            message.add_trailer(&self.step_of(ticket, to));
+        }
+        self.charge(now, 0, message.size());
         self.dials.insert(dial, PendingDial { purpose, number });
         self.timers.set(now + self.config.dial_timeout, Task::DialTimeout(dial));
-        self.out.push(Output::Dial { to, dial, body });
+        self.start_work(now, Work::EncodeRequest { to, dial, message });
         true
     }
 
@@ -98,18 +102,24 @@ impl Gossip {
 
     /// Handles the response to an [`Output::Dial`], or its failure. An unknown dial, or one that timed out, is ignored.
     pub fn answered(&mut self, now: Instant, dial: u64, result: Result<Bytes, DialError>) {
-        let Some(PendingDial { purpose, number }) = self.dials.remove(&dial) else { return };
+        let Some(&PendingDial { number, .. }) = self.dials.get(&dial) else { return };
+        match result {
+            Ok(body) if body.len() > self.config.body_size_max => {
+                self.handle_response(now, dial, Err(JoinError::Unreadable));
+            }
+            Ok(body) => {
+                self.charge(now, body.len(), 0);
+                self.start_work(now, Work::DecodeResponse { dial, number, body });
+            }
+            Err(error) => self.handle_response(now, dial, Err(JoinError::Dial(error))),
+        }
+    }
+
+    pub(super) fn handle_response(&mut self, now: Instant, dial: u64, response: Result<IncomingResponse, JoinError>) {
+        let Some(PendingDial { purpose, .. }) = self.dials.remove(&dial) else { return };
         if self.phase != Phase::Present {
             return;
         }
-        let response = match result {
-            Ok(bytes) if bytes.len() > self.config.body_size_max => Err(JoinError::Unreadable),
-            Ok(bytes) => {
-                self.charge(now, bytes.len(), 0);
-                Self::decode_response(&self.seal, number, &bytes)
-            }
-            Err(error) => Err(JoinError::Dial(error)),
-        };
         if let (DialPurpose::Join { ticket, to, .. }, Ok((_, predecessors, _))) = (&purpose, &response) {
             self.note_predecessors(*ticket, *to, predecessors);
         }
@@ -120,6 +130,11 @@ impl Gossip {
                 Some(deferral) => self.on_join_deferred(now, ticket, to, deferral),
                 None => self.on_join_response(now, ticket, to, tries, response),
             },
+            DialPurpose::Pull => {
+                if let Ok(Response::State(state)) = response {
+                    self.merge_pulled(now, state);
+                }
+            }
             DialPurpose::Reconnect(target) => self.on_reconnect_response(now, target, &response),
             DialPurpose::Namesake(address) => self.on_namesake_response(now, address, response),
             DialPurpose::PushPull { target, address, is_retry } => match response {
@@ -141,96 +156,57 @@ impl Gossip {
         self.flush(now);
     }
 
-    /// The reply, the predecessors of the sender's cluster if that is not this agent's, and why a join must wait.
-    pub(super) fn decode_response(
-        seal: &Seal,
-        number: u64,
-        bytes: &[u8],
-    ) -> Result<(Response, Vec<Lineage>, Option<Deferral>), JoinError> {
-        match seal.open(Kind::Response, bytes) {
-            Err(OpenError::Version(theirs)) => {
-                return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
-            }
-            Ok(payload) => {
-                if let Some((response, predecessors, deferral)) = wire::read_with_trailers::<Response, _, _>(&payload)
-                    && response.number == number
-                {
-                    return Ok((response.content, predecessors.unwrap_or_default(), deferral));
-                }
-            }
-            Err(_) => {}
-        }
-        // A member that cannot unseal the request can only refuse it unsealed, and without its number. Nothing else is
-        // accepted unsealed.
-        match Seal::open_plain(Kind::Response, bytes).and_then(wire::read::<Numbered<Response>>) {
-            Some(Numbered { content: Response::Refused(refused), .. })
-                if matches!(refused, JoinRefused::Key | JoinRefused::NoKey | JoinRefused::NeedsKey) =>
-            {
-                Err(JoinError::Refused(refused))
-            }
-            _ => Err(JoinError::Unreadable),
-        }
-    }
-
     /// Handles a peer's request over TCP and returns the response. The sender's address is in the request, since behind
     /// NAT it differs from that of the connection.
     pub fn request(&mut self, now: Instant, body: &[u8]) -> Bytes {
-        let opened = if body.len() > self.config.body_size_max {
+        let request = if body.len() > self.config.body_size_max {
             Err(OpenError::Truncated)
         } else {
-            self.seal.open(Kind::Request, body)
+            let is_deferred = self.defers_request(now, body);
+            message::decode_request(&self.seal, body, is_deferred)
         };
-        let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
-        let (number, (response, deferral)) = match opened {
-            Ok(payload) => self.handle_payload(now, &payload, is_unauthenticated),
-            Err(error) => {
-                self.counts.requests_refused += 1;
-                let refused = match error {
-                    OpenError::Sealed => JoinRefused::NoKey,
-                    OpenError::Plain => JoinRefused::NeedsKey,
-                    OpenError::Key => JoinRefused::Key,
-                    _ => JoinRefused::Unreadable,
-                };
-                let payload = wire::write(&Numbered { number: 0, content: Response::Refused(refused) });
-                return Bytes::from(self.seal.wrap_plain(Kind::Response, &payload));
-            }
-        };
-        if matches!(response, Response::Refused(_)) {
-            self.counts.requests_refused += 1;
-        }
-        self.flush(now);
-        let wrap = if is_unauthenticated { Seal::wrap } else { Seal::wrap_encrypted };
-        let is_foreign = matches!(response, Response::Refused(JoinRefused::Cluster { .. }));
-        let mut payload = wire::write(&Numbered { number, content: response });
-        if is_foreign {
-            payload.extend(wire::write(&self.predecessors()));
-        } else if let Some(deferral) = deferral {
-            payload.extend(wire::write(&(Vec::<Lineage>::new(), deferral)));
-        }
-        self.charge(now, 0, payload.len());
-        Bytes::from(wrap(&mut self.seal, Kind::Response, &payload))
+        self.respond(now, request).encode(&mut self.seal)
     }
 
-    /// Returns the number of the request with the response.
-    fn handle_payload(&mut self, now: Instant, payload: &[u8], is_unauthenticated: bool) -> (u64, Reply) {
-        // Only a list is this long, and even to refuse it would take decoding it.
-        if payload.len() > SHORT_LIST_BYTES
-            && let Some(Numbered { number, content: () }) = wire::read(payload)
-            && self.budget.defers(now)
-        {
-            return (number, (Response::Wait, None));
-        }
-        let handled = match wire::read_with_trailers(payload) {
-            Some((Numbered { number, content: Request::Keys { .. } }, ..)) if is_unauthenticated => {
-                (number, (Response::Refused(JoinRefused::NeedsKey), None))
-            }
-            Some((Numbered { number, content }, origin, step)) => {
-                (number, self.dispatch_request(now, content, origin, step))
-            }
-            None => (0, (Response::Refused(JoinRefused::Unreadable), None)),
+    pub(super) fn respond(&mut self, now: Instant, request: Result<IncomingRequest, OpenError>) -> OutgoingMessage {
+        let IncomingRequest { number, is_unauthenticated, size, content } = match request {
+            Ok(request) => request,
+            Err(error) => return self.refuse_envelope(error),
         };
-        self.charge(now, payload.len(), 0);
-        handled
+        let received = if matches!(content, RequestContent::Deferred) { 0 } else { size };
+        let (response, deferral) = match content {
+            RequestContent::Decoded(request, ..) if is_unauthenticated && matches!(*request, Request::Keys { .. }) => {
+                (Response::Refused(JoinRefused::NeedsKey), None)
+            }
+            RequestContent::Decoded(request, origin, step) => self.dispatch_request(now, *request, origin, step),
+            RequestContent::Deferred => (Response::Wait, None),
+            RequestContent::Unreadable => (Response::Refused(JoinRefused::Unreadable), None),
+        };
+        self.flush(now);
+        let protection = if is_unauthenticated { Protection::Configured } else { Protection::Encrypted };
+        let payload = wire::write(&Numbered { number, content: &response });
+        let mut message = OutgoingMessage::new(Kind::Response, protection, payload);
+        self.counts.requests_refused += u64::from(matches!(response, Response::Refused(_)));
+        match (&response, deferral) {
+            (Response::State(state), _) if state.adds_list => message.add_list(state, self.table.list(now)),
+            (Response::Refused(JoinRefused::Cluster { .. }), _) => message.add_trailer(&self.predecessors()),
+            (_, Some(deferral)) => message.add_trailer(&(Vec::<Lineage>::new(), deferral)),
+            _ => {}
+        }
+        self.charge(now, received, message.size());
+        message
+    }
+
+    fn refuse_envelope(&mut self, error: OpenError) -> OutgoingMessage {
+        self.counts.requests_refused += 1;
+        let refused = match error {
+            OpenError::Sealed => JoinRefused::NoKey,
+            OpenError::Plain => JoinRefused::NeedsKey,
+            OpenError::Key => JoinRefused::Key,
+            _ => JoinRefused::Unreadable,
+        };
+        let payload = wire::write(&Numbered { number: 0, content: Response::Refused(refused) });
+        OutgoingMessage::new(Kind::Response, Protection::Plain, payload)
     }
 
     fn dispatch_request(
@@ -246,7 +222,7 @@ impl Gossip {
             Request::PushPull { target, state } => self.handle_push_pull(now, target, state, origin),
             Request::PushPullByName { name, state } => self.handle_push_pull_by_name(now, &name, state, origin),
             // Never deferred: any other response ends the link.
-            Request::Link(from) if self.links.contains_key(&from) => Response::State(self.local_state(now)),
+            Request::Link(from) if self.links.contains_key(&from) => Response::State(self.full_state()),
             Request::Link(_) => Response::Refused(JoinRefused::NotMe),
             Request::Ping { target, .. } | Request::Keys { target, .. }
                 if target != self.meta.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
@@ -293,7 +269,7 @@ impl Gossip {
             return Response::Wait;
         }
         self.merge_request(now, state);
-        Response::State(if wants_all { self.local_state(now) } else { self.own_row_state(now) })
+        Response::State(if wants_all { self.full_state() } else { self.own_row_state() })
     }
 
     fn handle_push_pull_by_name(
@@ -314,7 +290,7 @@ impl Gossip {
             return Response::Wait;
         }
         self.merge_request(now, state);
-        Response::State(self.local_state(now))
+        Response::State(self.full_state())
     }
 
     /// The refusal for a push/pull from another datacenter or with another label.
@@ -337,32 +313,14 @@ impl Gossip {
     }
 
     pub(super) fn push_pull_with(&mut self, now: Instant, target: Uuid, address: SocketAddr, is_retry: bool) {
-        let request = Request::PushPull { target, state: self.local_state(now) };
+        let request = Request::PushPull { target, state: self.full_state() };
         self.dial(now, address, DialPurpose::PushPull { target, address, is_retry }, request);
     }
 
     /// Starts a push/pull in which each side sends only its own row.
     pub(super) fn exchange_own_rows(&mut self, now: Instant, target: Uuid, address: SocketAddr) {
-        let request = Request::PushPull { target, state: self.own_row_state(now) };
+        let request = Request::PushPull { target, state: self.own_row_state() };
         self.dial(now, address, DialPurpose::PushPull { target, address, is_retry: false }, request);
-    }
-
-    /// Requests a member's metadata if gossip has not delivered it.
-    pub(super) fn fetch_meta(&mut self, now: Instant, id: Uuid) {
-        let Some(entry) = self.table.get(id).filter(|entry| entry.is_live()) else { return };
-        if self.table.metas.contains_key(&id) {
-            return;
-        }
-        let address = entry.identity.address;
-        // In a small cluster, a full push/pull costs little more.
-        if self.table.entries.len() <= SLICE_ROWS && self.budget.has_room(now) {
-            self.push_pull_with(now, id, address, false);
-        } else {
-            self.exchange_own_rows(now, id, address);
-        }
-        let delay = Duration::from_secs(2);
-        let at = now + delay + self.rng.span(delay);
-        self.timers.set(at, Task::FetchMeta(id));
     }
 
     pub(super) fn on_push_pull_response(&mut self, now: Instant, address: SocketAddr, is_retry: bool, state: PushPull) {
@@ -385,18 +343,12 @@ impl Gossip {
     }
 
     /// The state of a push/pull with only this agent's own row.
-    pub(super) fn own_row_state(&self, now: Instant) -> PushPull {
-        let mut state = self.state_of(now, std::iter::empty());
-        state.events.clear();
-        state
+    pub(super) fn own_row_state(&self) -> PushPull {
+        PushPull { events: Vec::new(), adds_list: false, ..self.full_state() }
     }
 
-    /// The full local state for a push/pull, this agent's row first.
-    pub(super) fn local_state(&self, now: Instant) -> PushPull {
-        self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity)))
-    }
-
-    fn state_of<'a>(&self, now: Instant, others: impl Iterator<Item = &'a Entry>) -> PushPull {
+    /// The state of a push/pull with all members. Their rows follow this agent's when it is sent.
+    pub(super) fn full_state(&self) -> PushPull {
         let me = Row {
             identity: self.me(),
             incarnation: self.incarnation,
@@ -406,27 +358,26 @@ impl Gossip {
             down_ms: 0,
             meta: Some(self.meta.clone()),
         };
-        let others = others.map(|entry| Row {
-            identity: entry.identity,
-            incarnation: entry.incarnation,
-            state: entry.state.into(),
-            left: entry.has_left(),
-            pruned: entry.pruned,
-            down_ms: match entry.state {
-                State::Down => u64::try_from(now.since(entry.since).as_millis()).unwrap_or(u64::MAX),
-                State::Alive | State::Suspect => 0,
-            },
-            meta: self.table.metas.get(&entry.identity.id).cloned(),
-        });
         let (event_clock, events) = self.events.state();
         PushPull {
             datacenter: self.config.datacenter.clone(),
             label: self.config.label.clone(),
             from: self.me(),
-            rows: std::iter::once(me).chain(others).collect(),
+            rows: vec![me],
             event_clock,
             events,
+            adds_list: true,
         }
+    }
+
+    /// [`Self::full_state`] as its receiver decodes it.
+    #[cfg(any(test, feature = "malformed"))]
+    pub(super) fn local_state(&self, now: Instant) -> PushPull {
+        let mut state = PushPull { adds_list: false, ..self.full_state() };
+        let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity));
+        let meta = |id| self.table.meta(id).cloned();
+        state.rows.extend(entries.map(|entry| Row { meta: meta(entry.identity.id), ..entry.to_row(now) }));
+        state
     }
 
     fn on_fallback_response(

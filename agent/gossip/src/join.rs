@@ -87,7 +87,7 @@ impl Gossip {
 
     pub(super) fn send_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
         // Once in a cluster, send no members: an earlier release would merge them even into another cluster.
-        let state = if self.cluster.lineage.is_some() { self.own_row_state(now) } else { self.local_state(now) };
+        let state = if self.cluster.lineage.is_some() { self.own_row_state() } else { self.full_state() };
         let request = Request::Join { name: self.meta.name.clone(), state };
         if !self.dial(now, to, DialPurpose::Join { ticket, to, tries }, request) {
             self.join_done(now, ticket, to, Some(JoinError::TooMany));
@@ -229,7 +229,7 @@ impl Gossip {
             return (Response::Wait, Some(deferral));
         } else {
             self.merge_request(now, state);
-            Response::State(self.local_state(now))
+            Response::State(self.full_state())
         };
         if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
             || !matches!(response, Response::Refused(JoinRefused::Cluster { .. }))

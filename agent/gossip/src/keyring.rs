@@ -85,6 +85,7 @@ pub enum KeyringError {
     Federated,
 }
 
+#[derive(Clone)]
 enum Cipher {
     Aes128(Box<Aes128Gcm>),
     Aes192(Box<AesGcm<Aes192, U12>>),
@@ -105,6 +106,7 @@ impl Cipher {
 }
 
 /// The keys of an agent; none if gossip is not encrypted.
+#[derive(Clone)]
 pub(super) struct Keyring(Vec<(Key, Cipher)>);
 
 impl Keyring {

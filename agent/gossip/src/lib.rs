@@ -12,7 +12,7 @@
 //! `seal` opens a packet (version, cluster, key) before `swim` passes it to foca. `table` lists all members; in a large
 //! cluster foca probes a random `sample` of them, and `merge` takes long lists in slices. `rekey` changes the keyring in
 //! two rounds: every live member agrees, then all apply the change. `cluster` keeps clusters apart. `budget` limits the
-//! time that lists take.
+//! time that lists take, and `job` moves long ones to another thread. `pacing` limits the bytes that are gossiped.
 
 mod budget;
 mod check;
@@ -24,6 +24,7 @@ mod digest;
 mod exchange;
 mod history;
 pub mod identity;
+mod job;
 mod join;
 mod keyring;
 mod lineage;
@@ -32,7 +33,10 @@ mod link;
 pub mod malformed;
 mod member;
 mod merge;
+mod message;
+mod missing;
 mod output;
+mod pacing;
 mod probing;
 mod queue;
 mod reconnect;
@@ -55,6 +59,8 @@ pub use config::GossipConfig;
 pub use diagnosis::{CompatibilityProbe, Diagnosis, Reachability};
 pub use history::ClusterHistory;
 pub use identity::{CodecError, Identity};
+#[doc(hidden)]
+pub use job::{FinishedJob, ListJob};
 pub use keyring::{Key, KeyLengthError, KeyringError, KeyringOperation};
 pub use lineage::{Lineage, PREDECESSORS_TAG};
 pub use member::{Member, MemberStatus};

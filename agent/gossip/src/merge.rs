@@ -42,11 +42,28 @@ impl Merge {
 impl Gossip {
     /// Merges remote state, a long list in slices. The join `pending_join` completes when all of it is merged.
     pub(super) fn merge(&mut self, now: Instant, state: PushPull, pending_join: Option<(u64, SocketAddr)>) {
-        self.adopt(now, self.lineage_of(&state));
-        let PushPull { datacenter: _, label: _, from, mut rows, event_clock, events } = state;
-        self.merge_events(event_clock, events);
         let is_newcomer = pending_join.is_some() && self.table.live_count() == 0;
-        let rebroadcast = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE_ROWS };
+        let rebroadcast = state.rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE_ROWS };
+        self.start_merge(now, state, rebroadcast, pending_join);
+    }
+
+    /// Merges a list that was requested because gossip could not keep up, and so adds nothing to gossip.
+    pub(super) fn merge_pulled(&mut self, now: Instant, state: PushPull) {
+        if self.pool_mismatch(&state).is_none() && !self.is_foreign(self.lineage_of(&state)) {
+            self.start_merge(now, state, false, None);
+        }
+    }
+
+    fn start_merge(
+        &mut self,
+        now: Instant,
+        state: PushPull,
+        rebroadcast: bool,
+        pending_join: Option<(u64, SocketAddr)>,
+    ) {
+        self.adopt(now, self.lineage_of(&state));
+        let PushPull { from, mut rows, event_clock, events, .. } = state;
+        self.merge_events(event_clock, events);
         if let Some(at) = rows.iter().position(|row| row.identity.id == self.meta.id) {
             // Handle our own row first: if the sender considers this agent dead, the next message must already refute
             // that.

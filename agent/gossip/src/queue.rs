@@ -28,14 +28,24 @@ struct Broadcast {
     transmits_left: u32,
 }
 
-#[derive(Default)]
 pub(super) struct BroadcastQueue {
+    items_max: usize,
     items: BTreeMap<Key, Broadcast>,
     /// The least sent first.
     order: BTreeSet<(Reverse<u32>, Key)>,
 }
 
+impl Default for BroadcastQueue {
+    fn default() -> Self {
+        Self::with_limit(ITEMS_MAX)
+    }
+}
+
 impl BroadcastQueue {
+    pub(super) const fn with_limit(items_max: usize) -> Self {
+        Self { items_max, items: BTreeMap::new(), order: BTreeSet::new() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -55,7 +65,7 @@ impl BroadcastQueue {
     /// that is the new one.
     pub(super) fn push(&mut self, key: Key, transmits: u32, write: impl FnOnce() -> Vec<u8>) {
         self.remove(key);
-        if self.items.len() >= ITEMS_MAX
+        if self.items.len() >= self.items_max
             && let Some(&(Reverse(transmits_left), most_sent)) = self.order.last()
         {
             if transmits_left >= transmits {

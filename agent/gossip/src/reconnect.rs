@@ -48,7 +48,7 @@ impl Gossip {
     pub(super) fn push_pull_by_name(&mut self, now: Instant, former: Uuid) {
         let (Some(entry), Some(meta)) = (self.table.get(former), self.table.metas.get(&former)) else { return };
         let address = entry.identity.address;
-        let request = Request::PushPullByName { name: meta.name.clone(), state: self.own_row_state(now) };
+        let request = Request::PushPullByName { name: meta.name.clone(), state: self.own_row_state() };
         self.dial(now, address, DialPurpose::Namesake(address), request);
     }
 

@@ -63,6 +63,13 @@ impl Seal {
         })
     }
 
+    /// A copy that may wrap one payload, with a nonce that this one skips.
+    pub(super) fn split(&mut self) -> Self {
+        let copy = Self { keyring: self.keyring.clone(), ..*self };
+        self.nonces_used = self.nonces_used.wrapping_add(1);
+        copy
+    }
+
     pub(super) const fn keyring(&mut self) -> &mut Keyring {
         &mut self.keyring
     }

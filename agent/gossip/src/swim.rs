@@ -166,6 +166,7 @@ impl Gossip {
             wire::append(&mut payload, &wire::write(&Item::Digest(digest)), size_max);
         }
         self.broadcasts.fill(|item| wire::append(&mut payload, item, size_max));
+        self.client_metas.fill(|item| wire::append(&mut payload, item, size_max));
         self.send_packet(to.address, &payload);
     }
 

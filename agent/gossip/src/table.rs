@@ -1,14 +1,17 @@
 //! The member table: each member's SWIM state and metadata, and how it was last reported to the host. Operations on one
 //! member take logarithmic time.
 
+use super::digest::MemberState;
 use super::identity::Identity;
-use super::member::{Member, MemberStatus};
+use super::lineage::CLUSTER_TAG;
+use super::member::{Member, MemberStatus, is_server};
 use super::output::MemberEvent;
-use super::wire::NodeMeta;
+use super::wire::{self, Digest, NodeMeta, Row};
 use foca::State;
+use imbl::OrdMap;
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -33,6 +36,8 @@ pub(super) struct Entry {
     /// The case-folded name under which it was last reported to the host.
     reported: Option<Arc<str>>,
     pub(super) conflicts_with: Option<Uuid>,
+    /// Its share of the table's digest.
+    digest: Digest,
 }
 
 impl Entry {
@@ -47,6 +52,28 @@ impl Entry {
             unconfirmed: false,
             reported: None,
             conflicts_with: None,
+            digest: Digest::default(),
+        }
+    }
+
+    /// Its row in a push/pull, without the metadata.
+    pub(super) fn to_row(&self, now: Instant) -> Row {
+        let down_for = if self.is_live() { Duration::ZERO } else { now.since(self.since) };
+        Row {
+            identity: self.identity,
+            incarnation: self.incarnation,
+            state: self.state.into(),
+            left: self.has_left(),
+            pruned: self.pruned,
+            down_ms: u64::try_from(down_for.as_millis()).unwrap_or(u64::MAX),
+            meta: None,
+        }
+    }
+
+    fn digest_state(&self) -> MemberState {
+        match self.is_live() {
+            true => MemberState::Live(self.state.into(), self.incarnation),
+            false => MemberState::Down { left: self.has_left(), pruned: self.pruned },
         }
     }
 
@@ -91,20 +118,85 @@ fn rank(update: &MemberUpdate) -> (u64, std::net::SocketAddr, bool, u16, bool) {
     (identity.counter, identity.address, state == State::Down, incarnation, state == State::Suspect)
 }
 
+/// The members at one moment, for a push/pull. Taking it copies nothing, since the maps are persistent.
+pub(super) struct MemberList {
+    entries: OrdMap<Uuid, Entry>,
+    encoded_metas: OrdMap<Uuid, Arc<[u8]>>,
+    now: Instant,
+}
+
+impl MemberList {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Appends the rows as postcard encodes them.
+    pub(super) fn append_rows(&self, mut payload: Vec<u8>) -> Vec<u8> {
+        for (id, entry) in &self.entries {
+            payload = wire::write_after(payload, &entry.to_row(self.now));
+            if let Some(meta) = self.encoded_metas.get(id) {
+                // The last byte says whether the metadata follows.
+                payload.pop();
+                payload.push(1);
+                payload.extend_from_slice(meta);
+            }
+        }
+        payload
+    }
+}
+
+/// A member's case-folded name, and its ID.
+type NameKey = (Arc<str>, Uuid);
+
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    pub(super) entries: BTreeMap<Uuid, Entry>,
+    pub(super) entries: OrdMap<Uuid, Entry>,
     pub(super) metas: BTreeMap<Uuid, NodeMeta>,
+    /// The same metadata, encoded once for all lists.
+    encoded_metas: OrdMap<Uuid, Arc<[u8]>>,
     /// Members whose metadata names another cluster, with the counter of that metadata.
     pub(super) foreign: BTreeMap<Uuid, u64>,
-    /// The members as last reported to the host, by case-folded name.
-    reported: BTreeMap<(Arc<str>, Uuid), Member>,
+    /// The members as last reported to the host.
+    reported: BTreeMap<NameKey, Member>,
+    /// The servers among them.
+    servers: BTreeSet<NameKey>,
     live_count: usize,
+    /// The sum of the entries' digests.
+    digest: Digest,
 }
 
 impl Table {
     pub(super) fn get(&self, id: Uuid) -> Option<&Entry> {
         self.entries.get(&id)
+    }
+
+    pub(super) fn meta(&self, id: Uuid) -> Option<&NodeMeta> {
+        self.metas.get(&id)
+    }
+
+    /// Whether the member belongs to another cluster.
+    pub(super) fn is_excluded(&self, identity: &Identity) -> bool {
+        self.foreign.get(&identity.id).is_some_and(|counter| *counter >= identity.counter)
+    }
+
+    /// The members of this cluster.
+    pub(super) fn list(&self, now: Instant) -> MemberList {
+        let mut entries = self.entries.clone();
+        for id in self.foreign.keys() {
+            if self.get(*id).is_some_and(|entry| self.is_excluded(&entry.identity)) {
+                entries.remove(id);
+            }
+        }
+        MemberList { entries, encoded_metas: self.encoded_metas.clone(), now }
+    }
+
+    /// The digest of those members, as of their last [`Self::refresh`].
+    pub(super) const fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    pub(super) fn servers(&self) -> impl Iterator<Item = &Member> {
+        self.servers.iter().filter_map(|key| self.reported.get(key))
     }
 
     /// Number of live members, without this agent.
@@ -124,12 +216,15 @@ impl Table {
     pub(super) fn apply_update(&mut self, now: Instant, update: &MemberUpdate) -> Option<Transition> {
         let is_live = update.state() != State::Down;
         let id = update.id().id;
+        // Most updates are outdated, and a mutable look-up would copy what a list still shares.
+        if self.get(id).is_some_and(|entry| rank(update) <= rank(&entry.to_update())) {
+            return None;
+        }
         let was_live = match self.entries.get_mut(&id) {
             None => {
                 self.entries.insert(id, Entry::new(update, now));
                 false
             }
-            Some(entry) if rank(update) <= rank(&entry.to_update()) => return None,
             Some(entry) => {
                 let was_live = entry.is_live();
                 entry.identity = *update.id();
@@ -176,6 +271,7 @@ impl Table {
             None if self.metas.len() >= metas_max => false,
             _ => {
                 self.metas.insert(meta.id, meta.clone());
+                self.encoded_metas.insert(meta.id, wire::write(meta).into());
                 true
             }
         }
@@ -184,19 +280,31 @@ impl Table {
     /// Brings the reported member up to date. Returns `None` if nothing changed. The inner event is absent if only a
     /// suspicion changed, or if a new member is already dead.
     pub(super) fn refresh(&mut self, id: Uuid) -> Option<Option<MemberEvent>> {
+        let is_excluded = self.is_excluded(&self.get(id)?.identity);
         let entry = self.entries.get_mut(&id)?;
-        let next = self.metas.get(&id).filter(|_| !entry.pruned).map(|meta| Member {
+        let meta = self.metas.get(&id);
+        let digest =
+            if is_excluded { Digest::default() } else { Digest::of(entry.identity, meta, entry.digest_state()) };
+        self.digest = self.digest.minus(entry.digest).plus(digest);
+        entry.digest = digest;
+        let next = meta.filter(|_| !entry.pruned).map(|meta| Member {
             id,
             name: meta.name.clone(),
             address: entry.identity.address,
             status: entry.status(),
             tags: Arc::clone(&meta.tags),
         });
-        let before = entry.reported.take().map(|name| (name, id));
-        let last = before.as_ref().and_then(|at| self.reported.remove(at));
+        let last = entry.reported.take().and_then(|name| {
+            let key = (name, id);
+            self.servers.remove(&key);
+            self.reported.remove(&key)
+        });
         if let Some(next) = &next {
             let name = next.name.folded();
             entry.reported = Some(Arc::clone(&name));
+            if is_server(&next.tags) || next.tags.contains_key(CLUSTER_TAG) {
+                self.servers.insert((Arc::clone(&name), id));
+            }
             self.reported.insert((name, id), next.clone());
         }
         (last != next).then(|| event(last, next))
@@ -205,10 +313,14 @@ impl Table {
     /// Removes a member, and returns it as last reported to the host.
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Member> {
         self.metas.remove(&id);
+        self.encoded_metas.remove(&id);
         self.foreign.remove(&id);
         let entry = self.entries.remove(&id)?;
         self.live_count -= usize::from(entry.is_live());
-        self.reported.remove(&(entry.reported?, id))
+        self.digest = self.digest.minus(entry.digest);
+        let key = (entry.reported?, id);
+        self.servers.remove(&key);
+        self.reported.remove(&key)
     }
 
     /// The members that have been down longest. Servers come last: a forgotten one loses its vote.

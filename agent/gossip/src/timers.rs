@@ -18,8 +18,8 @@ pub(super) enum Task {
     Suspicion(Uuid),
     /// Check whether the process of a suspect with this incarnation has ended.
     ExitCheck(Identity, u16),
-    /// Request a member's metadata if gossip has not delivered it.
-    FetchMeta(Uuid),
+    /// Request the metadata that gossip has not delivered.
+    FetchMetas,
     /// The timeout of a dial.
     DialTimeout(u64),
     /// The next ping, or the result, of a check.
@@ -51,6 +51,14 @@ impl Timers {
     pub(super) fn set(&mut self, at: Instant, task: Task) {
         self.tasks.insert((at, self.next_sequence), task);
         self.next_sequence += 1;
+    }
+
+    /// Delays all tasks that may suspect a member or declare it dead alike, so that none is due before `until`.
+    pub(super) fn postpone_verdicts(&mut self, until: Instant) {
+        let is_verdict = |task: &Task| matches!(task, Task::Foca(_) | Task::Suspicion(_) | Task::Check(_));
+        let verdicts = Vec::from_iter(self.tasks.extract_if(.., |_, task| is_verdict(task)));
+        let delay = verdicts.first().map(|((first, _), _)| until.since(*first)).unwrap_or_default();
+        self.tasks.extend(verdicts.into_iter().map(|((at, sequence), task)| ((at + delay, sequence), task)));
     }
 
     pub(super) fn has(&self, task: &Task) -> bool {

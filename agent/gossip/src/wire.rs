@@ -125,6 +125,9 @@ pub struct PushPull {
     /// The Lamport clock of events, and the events in its window.
     pub(crate) event_clock: u64,
     pub(crate) events: Vec<UserEvent>,
+    /// The rows of all other members are added when it is sent.
+    #[serde(skip)]
+    pub(crate) adds_list: bool,
 }
 
 impl PushPull {
@@ -198,6 +201,15 @@ pub enum Request {
     Link(SocketAddr),
 }
 
+impl Request {
+    pub(crate) const fn state(&self) -> Option<&PushPull> {
+        match self {
+            Self::Join { state, .. } | Self::PushPull { state, .. } | Self::PushPullByName { state, .. } => Some(state),
+            Self::Ping { .. } | Self::Keys { .. } | Self::Link(_) => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
     State(PushPull),
@@ -265,7 +277,11 @@ const fn no_servers_hint(servers: &[SocketAddr]) -> &'static str {
 }
 
 pub fn write(record: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(record).expect("growing a vector does not fail, and every type here has a known length")
+    write_after(Vec::new(), record)
+}
+
+pub(crate) fn write_after(bytes: Vec<u8>, record: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(record, bytes).expect("growing a vector does not fail, and every type here has a known length")
 }
 
 pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {

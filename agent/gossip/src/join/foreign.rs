@@ -46,7 +46,7 @@ impl Gossip {
             }
             if state.sender().is_some_and(NodeMeta::has_log) {
                 self.link(now, theirs, state);
-                return Some(Response::State(self.local_state(now)));
+                return Some(Response::State(self.full_state()));
             }
         }
         // The joiner must not leave its cluster for one that would refuse its name.

@@ -70,6 +70,7 @@ fn joined(count: u32) -> (Gossip, Cost) {
     let payload = gossip.seal.open(Kind::Request, &body).expect("our own request");
     let number = wire::read::<Numbered<Request>>(&payload).expect("our own request").number;
     let state = PushPull {
+        adds_list: false,
         datacenter: "dc1".to_owned(),
         label: String::new(),
         from: test_identity(1),
@@ -172,4 +173,43 @@ fn only_known_cards_are_skipped_in_a_packet() {
     let (_, items) =
         wire::split(&payload, |id, revision| (id, revision) == (test_identity(1).id, (1, 1))).expect("a whole packet");
     assert_eq!(items, [meta(2), ping]);
+}
+
+#[test]
+fn a_long_list_is_encoded_and_decoded_in_jobs_and_arrives_whole() {
+    let (mut member, _) = joined(3000);
+    member.force_leave(NOW, "node-7", false).expect("a member");
+    member.apply_update(NOW, crate::table::MemberUpdate::down(test_identity(9)), false);
+    member.fire(NOW, crate::EventRequest { name: "deploy".to_owned(), ..Default::default() }).expect("a small event");
+    member.offload_lists();
+    let now = NOW + Duration::from_secs(1);
+    let config = GossipConfig::lan("dc1", [1; 12]);
+    let mut other =
+        Gossip::new(config, test_identity(5000), "other".into(), BTreeMap::new(), Rng::new(2), NOW).unwrap();
+    other.offload_lists();
+    let mut state = other.local_state(now);
+    state.rows.push(row(1));
+    let request = Request::PushPull { target: member.me().id, state };
+    other.dial(now, member.me().address, crate::exchange::DialPurpose::Pull, request);
+    let Some(Output::Dial { dial, body, .. }) = other.outputs().pop() else { panic!("a short request needs no job") };
+
+    member.accept(now, 1, body);
+    assert_eq!(member.take_responses(), []);
+    let expected = member.local_state(now);
+    let job = member.take_jobs().pop().expect("the encoding");
+    // The job has the list as it was.
+    member.apply_update(now, crate::table::MemberUpdate::down(test_identity(10)), false);
+    member.finish_job(now, job.run());
+    let (_, response) = member.take_responses().pop().expect("the response");
+    let payload = other.seal.open(Kind::Response, &response).unwrap();
+    assert_eq!(wire::read::<Numbered<Response>>(&payload).unwrap().content, Response::State(expected));
+
+    other.answered(now, dial, Ok(response));
+    assert_eq!(other.members().len(), 1);
+    let job = other.take_jobs().pop().expect("the decoding");
+    other.finish_job(now, job.run());
+    while !other.merges.is_empty() {
+        other.timer(other.deadline().expect("the next slice").max(now));
+    }
+    assert_eq!(other.members().len(), 3002);
 }

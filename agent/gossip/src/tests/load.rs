@@ -68,7 +68,7 @@ fn a_busy_member_defers_lists_and_every_joiner_gets_in() {
     let mut world = World::cluster(1, MEMBERS);
     let now = world.now;
     world.start(101);
-    let join = |gossip: &Gossip| Request::Join { name: gossip.meta.name.clone(), state: gossip.own_row_state(now) };
+    let join = |gossip: &Gossip| Request::Join { name: gossip.meta.name.clone(), state: gossip.own_row_state() };
     let target = world.gossip(1).me().id;
     let push_pull = |gossip: &Gossip| Request::PushPull { target, state: gossip.local_state(now) };
     assert!(wire::write(&push_pull(world.gossip(2))).len() > SHORT_LIST_BYTES);

@@ -8,6 +8,7 @@ mod keys;
 mod large;
 mod lists;
 mod load;
+mod storms;
 mod world;
 
 use super::{EventRequest, FireError, JoinError, JoinRefused, MemberEvent, MemberStatus, Output};

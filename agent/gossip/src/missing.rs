@@ -1,0 +1,96 @@
+//! Fetches the names and tags that gossip has not delivered. A member's state is short and spreads faster than they do,
+//! so many can be missing while a fleet starts. One list then replaces a request to each.
+
+use super::core::Gossip;
+use super::exchange::DialPurpose;
+use super::timers::Task;
+use super::wire::Request;
+use lictor_base::backoff::stretch;
+use lictor_base::time::Instant;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How long gossip may take to deliver them, and the least time between two rounds of requests.
+const FIRST_DELAY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// A list costs about as much as requests to one in so many members.
+const MEMBERS_PER_REQUEST: usize = 128;
+/// The bounds of the number of members that are asked one by one.
+const REQUESTS_MIN: usize = 4;
+const REQUESTS_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct MissingMetas {
+    /// The live members without metadata, and when each may be asked.
+    due: BTreeMap<Uuid, Instant>,
+    /// When the next round of requests is scheduled, and the earliest time for it.
+    next_round: Option<Instant>,
+    paused_until: Instant,
+}
+
+impl Gossip {
+    pub(super) fn note_missing_meta(&mut self, now: Instant, id: Uuid) {
+        let due = now + FIRST_DELAY + self.rng.span(FIRST_DELAY);
+        self.missing.due.entry(id).or_insert(due);
+        self.schedule_fetch(due);
+    }
+
+    fn schedule_fetch(&mut self, due: Instant) {
+        let at = due.max(self.missing.paused_until);
+        if self.missing.next_round.is_none_or(|next| next > at) {
+            self.missing.next_round = Some(at);
+            self.timers.set(at, Task::FetchMetas);
+        }
+    }
+
+    pub(super) fn fetch_metas(&mut self, now: Instant) {
+        if self.missing.next_round.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let table = &self.table;
+        self.missing
+            .due
+            .retain(|id, _| table.get(*id).is_some_and(|entry| entry.is_live()) && table.meta(*id).is_none());
+        let overdue = Vec::from_iter(self.missing.due.iter().filter(|(_, due)| **due <= now).map(|(id, _)| *id));
+        let requests_max = (table.entries.len() / MEMBERS_PER_REQUEST).clamp(REQUESTS_MIN, REQUESTS_MAX);
+        let retry_delay = RETRY_DELAY + self.rng.span(RETRY_DELAY);
+        self.missing.paused_until = now + FIRST_DELAY;
+        if self.has_long_list() && self.missing.due.len() > requests_max {
+            if let Some(source) = overdue.get(self.rng.below(overdue.len() as u64) as usize)
+                && self.budget.has_room(now)
+            {
+                self.pull_list(now, *source);
+                self.missing.paused_until = now + retry_delay * stretch(self.table.entries.len());
+            }
+        } else {
+            for id in overdue.into_iter().take(requests_max) {
+                self.missing.due.insert(id, now + retry_delay);
+                self.fetch_meta(now, id);
+            }
+        }
+        if let Some(due) = self.missing.due.values().min() {
+            self.schedule_fetch(*due);
+        }
+    }
+
+    fn fetch_meta(&mut self, now: Instant, id: Uuid) {
+        let Some(address) = self.table.get(id).map(|entry| entry.identity.address) else { return };
+        // In a small cluster, a full push/pull costs little more.
+        if self.has_long_list() {
+            self.exchange_own_rows(now, id, address);
+        } else {
+            self.push_pull_with(now, id, address, false);
+        }
+    }
+
+    /// Requests a member's list without sending this agent's. A new member has all who joined before it.
+    fn pull_list(&mut self, now: Instant, target: Uuid) {
+        let Some(row) = self.table.get(target).map(|entry| entry.to_row(now)) else { return };
+        let address = row.identity.address;
+        let mut state = self.own_row_state();
+        // The response to a single row is a single row.
+        state.rows.push(row);
+        self.dial(now, address, DialPurpose::Pull, Request::PushPull { target, state });
+    }
+}
