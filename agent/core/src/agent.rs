@@ -10,6 +10,7 @@ use crate::act::AgentAction;
 use crate::conditions::{self, CONDITION_TAG, ConditionMonitor};
 use crate::effect::{Answer, Effect, ExitReason, KeyringReport, Ticket};
 use crate::event::Event;
+use crate::members::differences;
 use crate::order::ClusterRecoveryError;
 use crate::owned::LocalRegistry;
 use crate::server::role::Role;
@@ -62,6 +63,8 @@ pub struct Agent {
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
+    /// The servers among `members`.
+    server_members: Arc<[Member]>,
     /// RPC addresses of the living servers.
     servers: BTreeSet<SocketAddr>,
     /// The server's state when the gossip tags were last updated.
@@ -103,11 +106,12 @@ impl Agent {
     pub fn new(parts: AgentComponents) -> Self {
         let AgentComponents { facts, mut gossip, mut role, owned } = parts;
         gossip.set_retry_join(&facts.config.join.names());
+        gossip.offload_lists();
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }
         let server_tags = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
-        let members: Arc<[Member]> = gossip.members().into();
+        let listed_members = gossip.members().into();
         Self {
             debug_config: Arc::clone(&facts.config.debug),
             view_version: 0,
@@ -116,11 +120,12 @@ impl Agent {
             wan: None,
             role,
             registry: owned,
-            listed_members: Arc::clone(&members),
-            members,
+            listed_members,
+            members: Arc::default(),
             assumed_members: None,
             joins: BTreeSet::new(),
             leaving: None,
+            server_members: Arc::default(),
             servers: BTreeSet::new(),
             server_tags,
             serves: false,
@@ -170,11 +175,10 @@ impl Agent {
             }
             Event::Packet { from, bytes } => self.gossip.packet(now, from, &bytes),
             Event::GossipAsked { ticket, body } => {
-                let body = self.gossip.request(now, &body);
-                // The request may have changed keys or history, which must be persisted before the response is sent.
+                self.gossip.accept(now, ticket, body);
                 self.drain_gossip(now, effects);
-                effects.push(Effect::GossipAnswer { ticket, body });
             }
+            Event::ListJobFinished(job) => self.gossip.finish_job(now, *job),
             Event::GossipAnswered { dial, answer } => self.gossip.answered(now, dial, answer),
             Event::Join { addresses, ticket } => self.join(now, addresses, ticket, JoinKind::Explicit),
             Event::JoinConfigured { addresses, ticket } => self.join(now, addresses, ticket, JoinKind::Configured),
@@ -187,15 +191,11 @@ impl Agent {
             Event::Bootstrap { message } => self.with_role(|role| role.bootstrap(message, now, effects)),
             Event::Report(report) => self.with_role(|role| role.receive_report(*report, now)),
             Event::Digest(digest) => self.with_role(|role| role.receive_digest(digest)),
-            Event::ServerConfirmed(claim) => {
-                if let Some(role) = &mut self.role {
-                    role.confirm(claim, &self.members, now);
-                }
-            }
+            Event::ServerConfirmed(claim) => self.with_role(|role| role.confirm(claim, now)),
             Event::VerifyIncoming(verify) => {
                 if let Some(role) = &mut self.role {
                     role.set_trust(GossipTrust::new(&self.facts.config, verify));
-                    role.members(&self.members, now);
+                    role.update_servers(now);
                 }
             }
             Event::Stored { batch } => self.with_role(|role| role.stored(batch, now, effects)),
@@ -404,7 +404,7 @@ impl Agent {
             self.continue_leave(now, effects);
             self.drain_gossip(now, effects);
         }
-        if self.wan.as_mut().is_some_and(|wan| wan.finish(now, &self.members, effects)) {
+        if self.wan.as_mut().is_some_and(|wan| wan.finish(now, &self.server_members, effects)) {
             self.update_tags(now);
             self.drain_gossip(now, effects);
         }
@@ -483,27 +483,47 @@ impl Agent {
                 }
             }
         }
+        // A request may have changed keys or history, which must be persisted before the response is sent.
+        let responses = self.gossip.take_responses().into_iter();
+        effects.extend(responses.map(|(ticket, body)| Effect::GossipAnswer { ticket, body }));
+        effects.extend(self.gossip.take_jobs().into_iter().map(|job| Effect::ListJob(Box::new(job))));
         if changed {
             self.update_members(now);
         }
     }
 
     fn update_members(&mut self, now: Instant) {
-        self.members = self.assumed_members.clone().unwrap_or_else(|| self.gossip.members().into());
+        let members = self.assumed_members.clone().unwrap_or_else(|| self.gossip.members().into());
+        let previous = std::mem::replace(&mut self.members, Arc::clone(&members));
         let foreign = self.gossip.foreign_members();
         self.listed_members =
-            if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };
+            if foreign.is_empty() { Arc::clone(&members) } else { [&members, &foreign[..]].concat().into() };
         self.local_changed = true;
-        let members = Arc::clone(&self.members);
-        let alive = self.alive_count();
-        self.with_role(|role| role.members(&members, now));
-        self.registry.cluster_size(alive);
-        let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
+        self.registry.cluster_size(self.alive_count());
+        let (removed, changed) = differences(&previous, &members);
+        if let Some(role) = &mut self.role {
+            let renamed: BTreeSet<Uuid> = changed.iter().map(|member| member.id).collect();
+            let removed = removed.iter().map(|member| member.id).filter(|id| !renamed.contains(id));
+            role.change_members(&Vec::from_iter(removed), &changed, now);
+        }
+        let was_server = |member: &Member| self.server_members.iter().any(|server| server.id == member.id);
+        if removed.iter().chain(&changed).any(|member| member.is_server() || was_server(member)) {
+            self.update_servers(now);
+        }
+    }
+
+    fn update_servers(&mut self, now: Instant) {
+        self.server_members = self.members.iter().filter(|member| member.is_server()).cloned().collect();
+        let servers = crate::server::rpc_addresses(&self.server_members, &self.facts.config.datacenter);
+        let servers = BTreeSet::from_iter(servers);
         // A client agent syncs again when it sees a new server; a server does so once it can serve.
-        if self.role.is_none() && servers.iter().any(|server| !self.servers.contains(server)) {
+        if self.role.is_none() && !servers.is_subset(&self.servers) {
             self.registry.server_known(now);
         }
-        self.servers = servers.into_iter().collect();
+        if servers != self.servers {
+            self.answers.push(Effect::ServersChanged);
+        }
+        self.servers = servers;
     }
 
     /// Another live member has this agent's ID. Anyone with the gossip key can claim that, so it must not stop a server

@@ -12,7 +12,7 @@ use lictor_catalog::{Command, Index, Outcome, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::State;
 use lictor_consensus::{EngineId, Envelope, Write};
-use lictor_gossip::{ClusterHistory, FireError, Key, Lineage, UserEvent};
+use lictor_gossip::{ClusterHistory, FireError, Key, Lineage, ListJob, UserEvent};
 use lictor_local::checks::{Probe, Run};
 use lictor_local::{Credential, Refused, SyncTicket, Ticket as PersistTicket, Write as Record};
 use std::net::SocketAddr;
@@ -158,6 +158,10 @@ pub enum Effect {
     },
     /// Compute the digest of this state on another thread; it returns as an event.
     Digest(Store),
+    /// Run on another thread, and report the result as `Event::ListJobFinished`.
+    ListJob(Box<ListJob>),
+    /// The live servers differ in the local view that was published last.
+    ServersChanged,
 }
 
 /// The effects of gossip, for the WAN pool and its port.

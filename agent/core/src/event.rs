@@ -8,7 +8,7 @@ use bytes::Bytes;
 use lictor_catalog::{Command, Store};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};
-use lictor_gossip::DialError;
+use lictor_gossip::{DialError, FinishedJob};
 use lictor_local::checks::{Outcome, Run};
 use lictor_local::{FetchResult, SyncTicket, Ticket as PersistTicket};
 use std::net::SocketAddr;
@@ -126,6 +126,8 @@ pub enum Event {
     Report(Box<ReplicaReport>),
     /// The result of an `Effect::Digest`.
     Digest(Digest),
+    /// The result of an `Effect::ListJob`.
+    ListJobFinished(Box<FinishedJob>),
 }
 
 /// The events of gossip, for the WAN pool.

@@ -21,6 +21,7 @@ pub mod archive;
 pub mod conditions;
 pub mod effect;
 pub mod event;
+mod members;
 pub mod order;
 pub mod owned;
 pub mod report;

@@ -74,6 +74,8 @@ impl World {
                     self.send_to_server(node, address, Event::Report(report));
                 }
             }
+            Effect::ListJob(job) => self.deliver(node, Lane::Disk, Event::ListJobFinished(Box::new(job.run()))),
+            Effect::ServersChanged => self.leadership_changed(node),
             Effect::Digest(store) => self.deliver(node, Lane::Disk, Event::Digest(Digest::of(&store))),
             Effect::ConfirmServer(claim) => self.confirm_server(node, claim),
             Effect::Cluster(cluster) => {
@@ -440,12 +442,8 @@ impl World {
         }
         if let Some(process) = self.process_mut(node) {
             let old = std::mem::replace(&mut process.local, Arc::clone(&local));
-            let other_servers = forward::servers_differ(&old, &local, &process.facts.config.datacenter);
             if hub::is_news_of_own(&old, &local) {
                 self.send_to_hub(node, Message::Told(local));
-            }
-            if other_servers {
-                self.leadership_changed(node);
             }
         }
     }

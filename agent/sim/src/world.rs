@@ -682,5 +682,7 @@ pub(super) const fn effect_number(effect: &Effect) -> u64 {
         Effect::KeepHistory(_) => 26,
         Effect::KeepHold(_) => 27,
         Effect::MarkDuplicate(_) => 28,
+        Effect::ListJob(_) => 29,
+        Effect::ServersChanged => 30,
     }
 }

@@ -4,11 +4,12 @@
 //! Time counts only as far as the servers' contacts have been collected, so that a missing report never passes for
 //! silence.
 
+use super::roster::Roster;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH};
 use lictor_catalog::{Status, Store};
 use lictor_gossip::{Member, MemberStatus};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -51,6 +52,8 @@ struct Absence {
 /// Not replicated: a new leader counts the failures that the catalog does not show yet as new ones.
 #[derive(Debug, Default)]
 pub(super) struct Brake {
+    /// The members whose status the next update has to read.
+    pub(super) changed: BTreeSet<Uuid>,
     absences: BTreeMap<Uuid, Absence>,
     /// The failures within [`WINDOW`], also of agents that have returned.
     failures: BTreeMap<Uuid, Instant>,
@@ -84,22 +87,23 @@ impl Brake {
         }
     }
 
-    /// Takes the members of gossip, and the nodes that it has not known for almost too long. Returns whether a verdict
-    /// has changed.
+    /// Takes the members of gossip, and the nodes that it has not known for almost too long. Returns the agents whose
+    /// verdict has changed.
     pub(super) fn update(
         &mut self,
         now: Instant,
         unix_ms: u64,
-        members: &[Member],
+        members: &Roster,
         unknown: &[Uuid],
         store: &Store,
-    ) -> bool {
-        let Some(collected_at) = self.collected_at else { return false };
+    ) -> Vec<Uuid> {
+        let Some(collected_at) = self.collected_at else { return Vec::new() };
         let silence_max = SILENCE_MAX.max(SILENCE_PER_MEMBER * u32::try_from(members.len()).unwrap_or(u32::MAX));
         for id in unknown {
             self.note_absence(*id, true, now, unix_ms, store);
         }
-        for member in members {
+        let changed = std::mem::take(&mut self.changed);
+        for member in changed.iter().chain(unknown).filter_map(|id| members.get(*id)) {
             match member.status {
                 MemberStatus::Alive | MemberStatus::Left => drop(self.absences.remove(&member.id)),
                 status => self.note_absence(member.id, status == MemberStatus::Dead, now, unix_ms, store),
@@ -118,8 +122,8 @@ impl Brake {
         }
         let is_mass_failure = std::mem::take(&mut self.is_inherited) || self.exceeds_threshold(members);
         let doubts = is_mass_failure || self.holds();
-        let mut has_changed = false;
-        for absence in self.absences.values_mut() {
+        let mut rejudged = Vec::new();
+        for (id, absence) in &mut self.absences {
             absence.is_doubted |= doubts;
             // A single failure during an earlier mass failure has no grace.
             if let Some(failed_at) = absence.failed_at.filter(|_| is_mass_failure) {
@@ -130,9 +134,11 @@ impl Brake {
                 _ if collected_at < absence.grace_end => Verdict::Undecided,
                 _ => Verdict::Failed,
             };
-            has_changed |= std::mem::replace(&mut absence.verdict, verdict) != verdict;
+            if std::mem::replace(&mut absence.verdict, verdict) != verdict {
+                rejudged.push(*id);
+            }
         }
-        has_changed
+        rejudged
     }
 
     fn note_absence(&mut self, id: Uuid, has_failed: bool, now: Instant, unix_ms: u64, store: &Store) {
@@ -148,15 +154,15 @@ impl Brake {
     }
 
     /// Suspects count too, or the first agents of every mass failure would be marked.
-    fn exceeds_threshold(&self, members: &[Member]) -> bool {
+    fn exceeds_threshold(&self, members: &Roster) -> bool {
         let earlier = self.absences.iter().filter(|(id, _)| !self.failures.contains_key(id));
         let suspects = earlier.filter(|(_, absence)| absence.failed_at.is_none()).count();
         let failures = self.failures.len() + suspects;
         let fleet = || {
-            let is_counted = |member: &&Member| {
-                member.is_live() || self.failures.contains_key(&member.id) || self.verdict(member.id) == Verdict::Alive
-            };
-            members.iter().filter(is_counted).count()
+            let spared = self.absences.keys().filter(|id| self.verdict(**id) == Verdict::Alive);
+            let absent: BTreeSet<_> = self.failures.keys().chain(spared).collect();
+            let absent = absent.into_iter().filter_map(|id| members.get(*id)).filter(|member| !member.is_live());
+            members.live_count() + absent.count()
         };
         failures >= FAILURES_MIN && failures * FLEET_SHARE > fleet()
     }

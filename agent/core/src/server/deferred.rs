@@ -26,6 +26,10 @@ impl Deferred {
         if is_urgent { self.take() } else { None }
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.job.is_none()
+    }
+
     /// No batch is held for longer than a tick.
     pub(super) const fn tick(&mut self) {
         self.is_due = self.job.is_some();

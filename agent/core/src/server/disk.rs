@@ -42,6 +42,11 @@ impl DiskMonitor {
         self.failed_ticks.is_some()
     }
 
+    /// Whether all that was submitted is stored.
+    pub(super) const fn is_idle(&self) -> bool {
+        !self.has_failed() && self.pending.is_none()
+    }
+
     /// Whether a new batch would queue behind one that has failed.
     pub(super) const fn is_blocked(&self) -> bool {
         self.has_failed() && self.pending.is_some()

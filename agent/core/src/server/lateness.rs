@@ -64,6 +64,11 @@ impl LatenessMonitor {
         self.is_starved
     }
 
+    /// Whether no recent period was late. Otherwise every tick is needed as a sample.
+    pub(super) const fn is_punctual(&self) -> bool {
+        self.late == 0
+    }
+
     /// Far stricter than not being starved, so that servers under the same load never count as better than each other.
     pub(super) const fn is_prompt(&self) -> bool {
         self.late.count_ones() <= TOLERATED

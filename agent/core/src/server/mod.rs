@@ -6,6 +6,7 @@
 
 mod brake;
 mod claims;
+mod compat;
 mod deferred;
 mod disk;
 pub mod health;
@@ -18,6 +19,7 @@ pub mod reconcile;
 pub mod replica;
 pub mod reports;
 pub mod role;
+mod roster;
 mod sampler;
 pub mod tags;
 pub(crate) mod trust;

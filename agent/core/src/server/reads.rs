@@ -53,7 +53,7 @@ pub(super) struct CatchUp {
     /// The term of the leader. Catching up starts again with each term.
     epoch: u64,
     /// When the leader was last heard.
-    last_contact: Instant,
+    pub(super) last_contact: Instant,
     /// The leader was heard in this turn.
     has_new_contact: bool,
     /// When the leader was heard, and the commit index that it had reported by then, until that is applied.

@@ -10,15 +10,20 @@
 //! be reaped. One that this server has seen gossip forget is removed at once.
 //!
 //! After a mass failure, `brake` decides which of the failed and unknown agents turn critical.
+//!
+//! Only the members and nodes that have changed are compared, and all of them in a slow sweep.
 
+mod worklist;
+
+use self::worklist::Worklist;
 use super::brake::{Brake, Verdict};
+use super::roster::Roster;
 use super::tags::ServerTags;
 use super::trust::GossipTrust;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, Weights, folded};
 use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
 use lictor_gossip::{Member, MemberStatus};
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +37,6 @@ const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 const UNKNOWN_DOUBT: Duration = Duration::from_secs(50);
 /// How long a node must be unknown to gossip before the recorded time of its failure applies.
 const DATED_GRACE: Duration = Duration::from_secs(600);
-/// Maximum number of members in one slice; each needs one write at most.
-const SLICE_MAX: usize = 256;
 /// Maximum number of removed nodes whose addresses are remembered.
 const REMOVED_MAX: usize = 16_384;
 /// The key of node metadata that every agent registers.
@@ -45,73 +48,138 @@ const SERVERS_SERVICE: &str = "consul";
 pub struct Reconciler {
     pub(super) trust: GossipTrust,
     pub(super) brake: Brake,
-    /// The last pass found a live member that has yet to register its node.
-    pub(super) awaits_registration: bool,
+    pub(super) roster: Roster,
+    worklist: Worklist,
+    /// Whether the last pass has left work.
+    is_unfinished: bool,
+    /// The members for which the last pass has written. One step may need another, so the next pass compares them again.
+    written: BTreeSet<Uuid>,
+    /// The live members that have yet to register their nodes.
+    unregistered: BTreeSet<Uuid>,
     /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
     removed: BTreeMap<Arc<str>, String>,
-    unknown_since: BTreeMap<NodeName, Instant>,
+    /// The nodes of agents that gossip does not know, by folded name.
+    unknown: BTreeMap<Arc<str>, UnknownNode>,
     /// The failed members that gossip has forgotten, while they have nodes. Followers note them too.
     reaped: BTreeMap<Uuid, Member>,
     /// The Unix time of the current pass.
     pub(super) unix_ms: u64,
-    /// The wall clock was set, so the grace periods of unknown nodes start again.
-    pub(super) has_date_jumped: bool,
+    /// The earliest time at which an unknown node is due.
     due: Option<Instant>,
-    /// Position of the next member to look at.
-    next: usize,
-    /// Number of members that the current pass has still to look at; `None` between two passes.
-    remaining: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct UnknownNode {
+    since: Instant,
+    /// When it turns critical or is removed; `None` while the brake spares it.
+    due: Option<Instant>,
 }
 
 impl Reconciler {
-    /// The writes that make the catalog match these members; none if it does already. A long list is processed in
-    /// slices, one per call, until [`Self::is_finished`]; members that are gone are included in every call.
-    pub fn wish(
-        &mut self,
-        now: Instant,
-        members: &[Member],
-        store: &Store,
-        me: Uuid,
-        reap_after: Duration,
-    ) -> Vec<Command> {
-        self.awaits_registration &= !self.is_finished();
-        let gone = members.iter().filter(|member| !member.is_live());
-        let mut commands: Vec<Command> = gone.filter_map(|member| self.dead_member_write(member, store, me)).collect();
-        let living = LazyCell::new(|| -> BTreeSet<Uuid> {
-            members.iter().filter(|member| member.is_live()).map(|member| member.id).collect()
-        });
-        let remaining = self.remaining.unwrap_or(usize::MAX).min(members.len());
-        let from = if self.next < members.len() { self.next } else { 0 };
-        let slice = members.get(from..).unwrap_or_default();
-        let slice = slice.get(..SLICE_MAX.min(remaining)).unwrap_or(slice);
-        let alive = slice.iter().filter(|member| member.is_live());
-        let living = |id| living.contains(&id);
-        for member in alive {
-            commands.extend(if self.trust == GossipTrust::Full || member.id == me {
-                live_member_write(member, store, living)
-            } else {
-                self.untrusted_member_write(member, store, living)
-            });
+    pub(super) fn set_member(&mut self, member: &Member) {
+        if self.roster.get(member.id) == Some(member) {
+            return;
         }
-        self.next = from + slice.len();
-        self.remaining = Some(remaining - slice.len()).filter(|remaining| *remaining > 0);
-        if self.is_finished() {
-            self.next = 0;
-            self.handle_unknown_nodes(now, members, store, reap_after, &mut commands);
+        let previous = self.roster.insert(member.clone());
+        self.worklist.add_member(member);
+        self.brake.changed.insert(member.id);
+        if let Some(previous) = previous.filter(|previous| previous.name != member.name) {
+            self.worklist.add_node(previous.name.folded());
         }
+    }
+
+    /// Returns the member.
+    pub(super) fn remove_member(&mut self, id: Uuid) -> Option<Member> {
+        let member = self.roster.remove(id)?;
+        self.brake.changed.remove(&id);
+        self.unregistered.remove(&id);
+        self.worklist.add_id(id);
+        self.worklist.add_node(member.name.folded());
+        Some(member)
+    }
+
+    /// Takes the folded names of nodes whose rows have changed.
+    pub(super) fn note_nodes(&mut self, names: Vec<Arc<str>>) {
+        for name in names {
+            self.worklist.add_node(name);
+        }
+    }
+
+    pub(super) fn awaits_registration(&self) -> bool {
+        !self.unregistered.is_empty()
+    }
+
+    /// Has all members and nodes compared.
+    pub(super) fn start_sweep(&mut self, store: &Store) {
+        self.worklist.start_sweep(&self.roster, store);
+        let absent = self.roster.iter().filter(|member| member.status != MemberStatus::Alive);
+        self.brake.changed.extend(absent.map(|member| member.id));
+        // A restore may have removed them.
+        self.unknown.retain(|name, _| store.node(name).is_some());
+    }
+
+    /// Forgets what has changed. A server that begins to lead compares everything anyway.
+    pub(super) fn discard_work(&mut self) {
+        self.worklist = Worklist::default();
+        self.is_unfinished = false;
+    }
+
+    /// The wall clock was set, so the grace periods of unknown nodes start again.
+    pub(super) fn restart_grace_periods(&mut self) {
+        for name in std::mem::take(&mut self.unknown).into_keys() {
+            self.worklist.add_node(name);
+        }
+    }
+
+    /// The writes that make the catalog match the next slice of members and nodes; none if it does already.
+    pub(super) fn next_writes(&mut self, now: Instant, store: &Store, me: Uuid, reap_after: Duration) -> Vec<Command> {
+        for (name, _) in self.unknown.iter().filter(|(_, node)| node.due.is_some_and(|due| due <= now)) {
+            self.worklist.add_node(Arc::clone(name));
+        }
+        let slice = self.worklist.next_slice(&self.roster, store);
+        self.is_unfinished = !self.worklist.is_empty();
+        let repeated = std::mem::take(&mut self.written);
+        let members = slice.members.union(&repeated).filter_map(|id| self.roster.get(*id));
+        let mut members = Vec::from_iter(members.cloned());
+        members.sort_by(|a, b| (a.is_live(), &a.name).cmp(&(b.is_live(), &b.name)));
+        let mut commands = Vec::new();
+        for member in members {
+            let Some(command) = self.member_write(&member, store, me) else { continue };
+            commands.push(command);
+            if slice.members.contains(&member.id) {
+                self.written.insert(member.id);
+            }
+        }
+        for name in slice.nodes {
+            commands.extend(self.unknown_node_write(now, name, store, reap_after));
+        }
+        self.due = self.unknown.values().filter_map(|node| node.due).min();
         commands
     }
 
-    /// Notes which failed members are no longer listed.
-    pub(super) fn note_reaped(&mut self, before: &[Member], members: &[Member], store: &Store) {
-        let failed = before.iter().filter(|member| member.status == MemberStatus::Dead);
-        self.reaped.extend(failed.map(|member| (member.id, member.clone())));
-        for member in members {
-            self.reaped.remove(&member.id);
+    /// Whether the members of the last writes are to be compared again.
+    pub(super) fn has_written(&self) -> bool {
+        !self.written.is_empty()
+    }
+
+    fn member_write(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
+        self.unregistered.remove(&member.id);
+        if !member.is_live() {
+            self.dead_member_write(member, store, me)
+        } else if self.trust == GossipTrust::Full || member.id == me {
+            live_member_write(member, store, &self.roster)
+        } else {
+            self.untrusted_member_write(member, store)
         }
-        let names = LazyCell::new(|| members.iter().map(|member| folded(&member.name)).collect::<BTreeSet<_>>());
+    }
+
+    /// Takes the members that gossip no longer lists, and notes the failed ones among them.
+    pub(super) fn note_reaped(&mut self, removed: Vec<Member>, store: &Store) {
+        let failed = removed.into_iter().filter(|member| member.status == MemberStatus::Dead);
+        self.reaped.extend(failed.map(|member| (member.id, member)));
         // Anyone with the gossip key can displace a failed member by taking its name.
-        self.reaped.retain(|_, member| !names.contains(&folded(&member.name)));
+        self.reaped
+            .retain(|id, member| self.roster.get(*id).is_none() && self.roster.named(&member.name).next().is_none());
         self.reaped.retain(|id, member| {
             store.node_by_id(*id).is_some_and(|node| {
                 has_address_of(node, member) && serf_health(store, &node.name) == Some(Status::Critical)
@@ -131,21 +199,28 @@ impl Reconciler {
     }
 
     /// Begins a new term as the leader.
-    pub(super) fn restart(&mut self) {
+    pub(super) fn restart(&mut self, servers: &[Member], store: &Store) {
         *self = Self {
             trust: self.trust,
             brake: std::mem::take(&mut self.brake),
+            roster: std::mem::take(&mut self.roster),
             removed: std::mem::take(&mut self.removed),
             reaped: std::mem::take(&mut self.reaped),
             ..Self::default()
         };
+        self.brake.restart(servers, store);
+        self.start_sweep(store);
     }
 
     /// Returns whether the brake has changed a verdict.
-    pub(super) fn update_brake(&mut self, now: Instant, unix_ms: u64, members: &[Member], store: &Store) -> bool {
-        let overdue = self.unknown_since.iter().filter(|(_, since)| now.since(**since) >= UNKNOWN_DOUBT);
+    pub(super) fn update_brake(&mut self, now: Instant, unix_ms: u64, store: &Store) -> bool {
+        let overdue = self.unknown.iter().filter(|(_, node)| now.since(node.since) >= UNKNOWN_DOUBT);
         let unknown: Vec<Uuid> = overdue.filter_map(|(name, _)| store.node(name)?.id).collect();
-        self.brake.update(now, unix_ms, members, &unknown, store)
+        let rejudged = self.brake.update(now, unix_ms, &self.roster, &unknown, store);
+        for id in &rejudged {
+            self.worklist.add_id(*id);
+        }
+        !rejudged.is_empty()
     }
 
     /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
@@ -165,12 +240,7 @@ impl Reconciler {
     }
 
     /// The write for a live member that may have nothing but the gossip key.
-    fn untrusted_member_write(
-        &mut self,
-        member: &Member,
-        store: &Store,
-        living: impl Fn(Uuid) -> bool,
-    ) -> Option<Command> {
+    fn untrusted_member_write(&mut self, member: &Member, store: &Store) -> Option<Command> {
         let by_name = store.node(&member.name);
         let by_id = store.node_by_id(member.id);
         let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
@@ -184,16 +254,17 @@ impl Reconciler {
         let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
         let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
         if is_registered || is_new || replaces_server {
-            return live_member_write(member, store, living);
+            return live_member_write(member, store, &self.roster);
         }
-        self.awaits_registration = true;
+        self.unregistered.insert(member.id);
         let former = by_id.filter(|node| is_renamed && is_agent(store, node));
         if let Some(node) = former.filter(|node| has_address_of(node, member)) {
             // As if it had left: the agent's token may not cover its former name.
             return Some(self.remove(node));
         }
         // The catalog refuses the agent's registration while a passing node has its name or ID.
-        let predecessor = by_name.filter(|node| is_agent(store, node) && node.id.is_some_and(|id| !living(id)));
+        let predecessor =
+            by_name.filter(|node| is_agent(store, node) && node.id.is_some_and(|id| !self.roster.is_live(id)));
         former.into_iter().chain(predecessor).find_map(|node| failure_write(store, &node.name))
     }
 
@@ -212,57 +283,44 @@ impl Reconciler {
         Command::Deregister(Deregister::Node(node.name.clone()))
     }
 
-    /// To be called when the list of members has changed, or when not all writes were proposed: a pass that is under
-    /// way then looks at all members once more.
-    pub fn look_again(&mut self) {
-        self.remaining = self.remaining.map(|_| usize::MAX);
-    }
-
-    /// Whether the last pass has looked at all members.
+    /// Whether the last pass has left nothing to compare.
     pub const fn is_finished(&self) -> bool {
-        self.remaining.is_none()
+        !self.is_unfinished
     }
 
-    /// Looks for nodes that gossip does not know. Names are compared as in the catalog.
-    fn handle_unknown_nodes(
+    /// Whether gossip knows the agent of this node. Names are compared as in the catalog.
+    fn is_known(&self, node: &Node) -> bool {
+        let is_agent_of = |member| self.trust == GossipTrust::Full || has_address_of(node, member);
+        match node.id {
+            Some(id) => self.roster.get(id).is_some_and(is_agent_of),
+            None => self.roster.named(&node.name).next().is_some(),
+        }
+    }
+
+    /// The write for the node with this folded name, if gossip does not know it.
+    fn unknown_node_write(
         &mut self,
         now: Instant,
-        members: &[Member],
+        name: Arc<str>,
         store: &Store,
         reap_after: Duration,
-        commands: &mut Vec<Command>,
-    ) {
-        let trusted = self.trust == GossipTrust::Full;
-        let ids: BTreeMap<Uuid, &Member> = members.iter().map(|member| (member.id, member)).collect();
-        let names: BTreeSet<_> = members.iter().map(|member| folded(&member.name)).collect();
-        let is_known = |node: &Node| match node.id {
-            Some(id) => ids.get(&id).is_some_and(|member| trusted || has_address_of(node, member)),
-            None => names.contains(&folded(&node.name)),
+    ) -> Option<Command> {
+        let since = self.unknown.remove(&name).map_or(now, |node| node.since);
+        let node = store.node(&name).filter(|node| !self.is_known(node))?;
+        let is_critical = serf_health(store, &node.name)? == Status::Critical;
+        let verdict = node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id));
+        let due = match verdict {
+            Verdict::Failed if is_critical => Some(self.removal_time(now, node, store, since, reap_after)),
+            Verdict::Failed => Some(since + UNKNOWN_GRACE.min(reap_after)),
+            Verdict::Undecided | Verdict::Alive => None,
         };
-        if std::mem::take(&mut self.has_date_jumped) {
-            self.unknown_since.clear();
+        self.unknown.insert(name, UnknownNode { since, due });
+        match due {
+            None => recovery_write(store, &node.name).filter(|_| verdict == Verdict::Alive),
+            Some(due) if now < due => None,
+            Some(_) if is_critical => Some(self.remove(node)),
+            Some(_) => Some(health_write(&node.name, Status::Critical)),
         }
-        let mut unknown_since = BTreeMap::new();
-        self.due = None;
-        for node in store.nodes().filter(|node| !is_known(node)) {
-            let Some(health) = serf_health(store, &node.name) else { continue };
-            let since = self.unknown_since.get(&node.name).copied().unwrap_or(now);
-            unknown_since.insert(node.name.clone(), since);
-            let verdict = node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id));
-            if verdict != Verdict::Failed {
-                commands.extend(recovery_write(store, &node.name).filter(|_| verdict == Verdict::Alive));
-                continue;
-            }
-            let (due, is_critical) = match health {
-                Status::Critical => (self.removal_time(now, node, store, since, reap_after), true),
-                _ => (since + UNKNOWN_GRACE.min(reap_after), false),
-            };
-            self.due = self.due.into_iter().chain([due]).min();
-            if now >= due {
-                commands.push(if is_critical { self.remove(node) } else { health_write(&node.name, Status::Critical) });
-            }
-        }
-        self.unknown_since = unknown_since;
     }
 
     /// When a node that gossip does not know has to be looked at again.
@@ -311,15 +369,15 @@ fn health(node: &NodeName, status: Status) -> Check {
     }
 }
 
-/// The write for a living member. `living`: whether the member with this id is alive.
-fn live_member_write(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+/// The write for a living member.
+fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<Command> {
     // Tags say what a member is: until they are known there is nothing to write.
     if member.tags.is_empty() {
         return None;
     }
     let stored = store.node(&member.name);
     let displaced = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
-    if displaced.is_some_and(|node| node.id.is_some_and(living)) {
+    if displaced.is_some_and(|node| node.id.is_some_and(|id| roster.is_live(id))) {
         // Two living members have the same name: the first keeps it, or each pass would remove the other's services.
         return None;
     }

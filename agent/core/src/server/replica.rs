@@ -6,6 +6,7 @@
 
 mod admission;
 mod failover;
+mod ticks;
 
 use super::deferred::Deferred;
 use super::disk::DiskMonitor;
@@ -34,19 +35,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use ticks::Ticks;
 use uuid::Uuid;
 
 /// One tick of the engine's clock.
 pub const TICK: Duration = Duration::from_millis(50);
-/// Number of ticks between two read-index requests for the lease, the same as between heartbeats.
-const READ_INDEX_TICKS: u64 = 2;
-/// Number of ticks after which an unanswered read-index request counts as lost. Much longer than any round trip, since
-/// a later answer serves no read.
-const READ_INDEX_TIMEOUT_TICKS: u64 = 20;
 /// Maximum number of reads that wait for a quorum; more are refused.
 const READS_MAX: usize = 16_384;
 /// Maximum number of writes that wait to be applied; more are refused.
 const WRITES_MAX: usize = 65_536;
+/// Maximum number of changed nodes that are listed; beyond it, all count as changed.
+const CHANGED_NODES_MAX: usize = 16_384;
 
 /// Another server, as gossip knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,11 +105,12 @@ pub struct Replica {
     store_replaced: bool,
     /// A node was added, changed or removed since the leader's last pass.
     nodes_changed: bool,
+    /// Their case-folded names; `None` if any node may be among them.
+    changed_nodes: Option<Vec<Arc<str>>>,
     needs_publish: bool,
     answers: Vec<(Ticket, Answer)>,
     peers: BTreeMap<Uuid, Peer>,
-    next_tick: Instant,
-    ticks: u64,
+    ticks: Ticks,
     catch_up: CatchUp,
     status: Status,
     server_health: ServerHealthTracker,
@@ -146,11 +146,11 @@ impl Replica {
             touched: BTreeSet::new(),
             store_replaced: true,
             nodes_changed: false,
+            changed_nodes: None,
             needs_publish: true,
             answers: Vec::new(),
             peers: BTreeMap::new(),
-            next_tick: now + TICK,
-            ticks: 0,
+            ticks: Ticks::new(now),
             catch_up: CatchUp::default(),
             status,
             server_health: ServerHealthTracker::default(),
@@ -196,10 +196,16 @@ impl Replica {
         std::mem::replace(&mut self.nodes_changed, false)
     }
 
+    /// The names of those nodes; `None` if any may have changed.
+    pub(super) fn take_changed_nodes(&mut self) -> Option<Vec<Arc<str>>> {
+        self.changed_nodes.replace(Vec::new())
+    }
+
     pub const fn deadline(&self) -> Instant {
+        let tick = self.ticks.deadline();
         match self.notices.deadline() {
-            Some(due) if due.0 < self.next_tick.0 => due,
-            _ => self.next_tick,
+            Some(due) if due.0 < tick.0 => due,
+            _ => tick,
         }
     }
 
@@ -225,6 +231,7 @@ impl Replica {
 
     /// Takes a consensus message from a peer, with the state of the snapshot that it carries, if any.
     pub fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
+        self.run_skipped_ticks(now);
         self.server_health.hear(from, now);
         match (envelope.needs_state(), state) {
             (Some(index), Some(state)) => {
@@ -340,7 +347,7 @@ impl Replica {
         match self.engine.read_index(request_id) {
             Ok(()) => {
                 let tickets = std::mem::take(&mut self.reads.queued);
-                self.reads.in_flight.insert(request_id, (self.ticks, tickets));
+                self.reads.in_flight.insert(request_id, (self.ticks.count, tickets));
             }
             Err(_) if !self.status.leading => {
                 let refused = self.reads.queued.drain(..);
@@ -379,30 +386,6 @@ impl Replica {
         self.needs_publish = true;
         self.publish(now, effects);
         Ok(())
-    }
-
-    /// Runs the tick that is due. Ticks are at least one `TICK` apart, however late they come: the lease relies on
-    /// voters that need the full number of ticks to forget their leader.
-    pub fn timer(&mut self, now: Instant) {
-        if now < self.next_tick {
-            return;
-        }
-        self.lateness.tick(self.next_tick, now);
-        self.next_tick = now + TICK;
-        self.ticks += 1;
-        self.disk.tick();
-        self.deferred.tick();
-        self.engine.tick();
-        self.status = self.engine.status();
-        if self.ticks.is_multiple_of(READ_INDEX_TICKS) {
-            // The view shows how long ago the leader was heard.
-            self.needs_publish = true;
-            self.reads.requeue(self.ticks.saturating_sub(READ_INDEX_TIMEOUT_TICKS));
-            if self.status.leading || !self.reads.queued.is_empty() {
-                self.request_read_index(now);
-            }
-            self.request_commit_index(now);
-        }
     }
 
     /// Asks the leader for its commit index, unless this server has caught up.
@@ -444,6 +427,7 @@ impl Replica {
         self.write_to_disk(due, effects);
         self.received_states.clear();
         self.update_view(now);
+        self.plan_sleep();
         self.fail_pending_writes(now);
         self.publish(now, effects);
         effects.extend(self.answers.drain(..).map(|(ticket, answer)| Effect::Answer { ticket, answer }));
@@ -494,7 +478,9 @@ impl Replica {
         }
         // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
-        if !(empty && self.disk.is_blocked()) {
+        let is_stored = empty && self.disk.is_idle() && self.deferred.is_empty();
+        let is_dropped = is_stored || (empty && self.disk.is_blocked());
+        if !is_dropped {
             let job = Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state };
             let urgent = self.deferred.add(job, ready.then > 0);
             self.write_to_disk(urgent, effects);
@@ -509,6 +495,10 @@ impl Replica {
         }
         for (request_id, index) in ready.reads {
             self.complete_read_index(request_id, index);
+        }
+        if is_stored {
+            let envelopes = self.engine.stored(ready.batch);
+            self.send(envelopes, effects);
         }
         Ok(())
     }
@@ -554,7 +544,7 @@ impl Replica {
                 let entry = Entry::decode(&command).map_err(|cause| DivergenceError::Unreadable { index, cause })?;
                 self.sampler.before_entry(entry.time_ms, &self.store);
                 let applied = self.store.apply(index, &entry);
-                self.nodes_changed |= applied.touched.all || applied.touched.watches.contains(&Watch::Nodes);
+                self.note_changed_nodes(&applied.touched);
                 self.store_replaced |= applied.touched.all;
                 self.touched.extend(applied.touched.watches);
                 self.answer_write(index, Some((entry.id, applied.outcome)));
@@ -569,12 +559,25 @@ impl Replica {
                 self.store = saved.ok_or(DivergenceError::NoState(snapshot.index))?.1.clone();
                 self.store_replaced = true;
                 self.nodes_changed = true;
+                self.changed_nodes = None;
                 let later = self.writes.split_off(&Index(snapshot.index.0 + 1));
                 let lost = std::mem::replace(&mut self.writes, later);
                 self.answers.extend(lost.into_values().map(|(ticket, _)| (ticket, Answer::Unknown)));
             }
         }
         Ok(())
+    }
+
+    fn note_changed_nodes(&mut self, touched: &Touched) {
+        if !touched.all && !touched.watches.contains(&Watch::Nodes) {
+            return;
+        }
+        self.nodes_changed = true;
+        self.changed_nodes.take_if(|names| touched.all || names.len() >= CHANGED_NODES_MAX);
+        if let Some(names) = &mut self.changed_nodes {
+            let name = |watch: &Watch| if let Watch::Node(name) = watch { Some(Arc::clone(name)) } else { None };
+            names.extend(touched.watches.iter().filter_map(name));
+        }
     }
 
     /// Another entry at a proposal's index means that the proposal is surely lost.

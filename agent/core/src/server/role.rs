@@ -35,12 +35,13 @@ use lictor_consensus::lease::Lease;
 use lictor_consensus::store::Recovered;
 use lictor_consensus::{self as consensus, Algorithm, EngineId, Envelope, Make, Member as Voter};
 use lictor_gossip::{Member, MemberStatus};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Interval between two full passes over the members; changes are handled as they arrive.
-const FULL_PASS_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between two sweeps over all members; changes are handled as they arrive.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between passes while work is pending, such as learners or a change of the configuration.
 const SHORT_PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay of the pass that gives a newly registered agent its `serfHealth`.
@@ -125,19 +126,24 @@ pub struct Role {
     reconciler: Reconciler,
     reports: Reports,
     electorate: VoterPlanner,
-    /// The members of gossip, filtered by `claims`.
-    members: Vec<Member>,
+    /// The members that announce a server, as gossip lists them, and those that `claims` still takes for one.
+    claimants: BTreeMap<Uuid, Member>,
+    /// The same, filtered by `claims`, and the other members that are voters or learners.
+    servers: Vec<Member>,
     /// `None` while gossip is fully trusted.
     claims: Option<Claims>,
     /// The live servers that claim to have a cluster, confirmed or not.
     established: Vec<Candidate>,
     next_pass: Instant,
+    next_sweep: Instant,
     /// Index of the leader's own last write; the next pass waits until it is applied.
     last_proposed: Index,
     /// Index of the last command that ends a session. Until it is applied, the store still lists the same sessions as
     /// expired.
     last_expiry: Index,
     was_settled: bool,
+    /// The wall clock was set since the last pass.
+    has_date_jumped: bool,
     operations: Vec<operate::Operation>,
     upgrade: upgrade::Upgrade,
     recovering: Option<recovery::PendingRecovery>,
@@ -191,13 +197,16 @@ impl Role {
             reconciler: Reconciler::default(),
             reports: Reports::default(),
             electorate,
-            members: Vec::new(),
+            claimants: BTreeMap::new(),
+            servers: Vec::new(),
             claims: None,
             established: Vec::new(),
             next_pass: now,
+            next_sweep: now,
             last_proposed: Index(0),
             last_expiry: Index(0),
             was_settled: false,
+            has_date_jumped: false,
             operations: Vec::new(),
             upgrade: upgrade::Upgrade::default(),
             recovering: None,
@@ -293,7 +302,7 @@ impl Role {
 
     /// Whether a voter is this server, or alive as far as gossip knows.
     fn is_voter_alive(&self, voter: &Voter) -> bool {
-        voter.engine == self.engine || alive(&self.members, voter)
+        voter.engine == self.engine || alive(&self.servers, voter)
     }
 
     pub fn with_replica(&mut self, act: impl FnOnce(&mut Replica)) {
@@ -305,7 +314,7 @@ impl Role {
     /// Sets the wall clock.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;
-        self.reconciler.has_date_jumped = true;
+        self.has_date_jumped = true;
     }
 
     pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
@@ -341,6 +350,7 @@ impl Role {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         replica.timer(now);
         replica.finish(now, effects)?;
+        self.add_missing_peers(now);
         self.verify(now, effects)?;
         self.watch_leader(now);
         self.store_hold(effects);
@@ -353,15 +363,19 @@ impl Role {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let settled = replica.settled();
         if replica.nodes_changed() {
+            match replica.take_changed_nodes() {
+                Some(names) => self.reconciler.note_nodes(names),
+                None => self.next_sweep = now,
+            }
             // A client may have overwritten what gossip knows better, such as a node that has just left.
-            let delay = if self.reconciler.awaits_registration { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
+            let delay = if self.reconciler.awaits_registration() { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
         let was_settled = std::mem::replace(&mut self.was_settled, settled);
         if settled && !was_settled {
             self.next_pass = now;
-            self.reconciler.restart();
-            self.reconciler.brake.restart(&self.members, replica.store());
+            self.next_sweep = now + SWEEP_INTERVAL;
+            self.reconciler.restart(&self.servers, replica.store());
             self.update_brake(now);
             self.reports = Reports::default();
             self.electorate = VoterPlanner::new(self.config.me, self.config.reap_after);
@@ -374,7 +388,8 @@ impl Role {
                 replica.finish(now, effects)?;
             }
         } else if now >= self.next_pass {
-            self.next_pass = now + FULL_PASS_INTERVAL;
+            self.reconciler.discard_work();
+            self.next_pass = now + SWEEP_INTERVAL;
         }
         if settled {
             self.report_server_states(now, effects)?;
@@ -405,7 +420,7 @@ impl Role {
             return failed.then(|| Condition::new(ConditionKind::DiskFull, "the server cannot write its log"));
         }
         // Bootstrap knows servers by their ids, and operators by their names.
-        let servers = self.members.iter().filter(|member| member.is_server());
+        let servers = self.servers.iter().filter(|member| member.is_server());
         let reason = self.bootstrap_wait.as_ref()?.reason.clone();
         let reason = servers.fold(reason, |reason, server| reason.replace(&server.id.to_string(), &server.name));
         Some(Condition::new(ConditionKind::NoCluster, reason))

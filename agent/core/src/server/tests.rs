@@ -586,3 +586,32 @@ fn many_claims_start_few_probes() {
     let members: Vec<Member> = (2..1000).map(|id| server(id, id, MemberStatus::Alive)).collect();
     assert_eq!(screen(&mut Claims::default(), &members).1.len(), 8);
 }
+
+#[test]
+fn a_change_of_one_member_or_node_is_written_without_a_sweep() {
+    let mut leader = TestLeader::default();
+    let members: Vec<Member> = (0..2000).map(|id| member(&format!("n{id:04}"), id + 10, ALIVE)).collect();
+    members.iter().for_each(|member| leader.reconciler.set_member(member));
+    let pass = |leader: &mut TestLeader| {
+        let commands = leader.reconciler.next_writes(Instant(0), &leader.store, Uuid::from_u128(1), REAP);
+        let count = commands.len();
+        commands.into_iter().for_each(|command| leader.apply(command));
+        (count, leader.reconciler.is_finished())
+    };
+    while pass(&mut leader) != (0, true) {}
+    let remove = |leader: &mut TestLeader, name: &str| {
+        leader.apply(Command::Deregister(lictor_catalog::Deregister::Node(name.into())));
+    };
+    remove(&mut leader, "n0005");
+    remove(&mut leader, "n1999");
+    leader.reconciler.note_nodes(vec!["n0005".into()]);
+    leader.reconciler.set_member(&Member { status: MemberStatus::Dead, ..members[1500].clone() });
+    assert_eq!(pass(&mut leader), (2, true));
+    assert_eq!(
+        ["n0005", "n1500", "n1999"].map(|name| leader.health(name)),
+        [Some(Status::Passing), Some(Status::Critical), None]
+    );
+    leader.reconciler.start_sweep(&leader.store);
+    while !pass(&mut leader).1 {}
+    assert_eq!(leader.health("n1999"), Some(Status::Passing), "the sweep finds what no change has named");
+}

@@ -1,9 +1,10 @@
 //! Carries out effects, in order. Nothing here decides anything, and nothing blocks but the rare writes of small files. Its
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
+use super::anti_entropy;
 use super::dispatch::Dispatcher;
 use super::gossip::{self, PendingResponses, Pool};
-use super::hub::Hub;
+use super::hub::{self as hub_thread, Hub};
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::net;
@@ -15,21 +16,19 @@ use crate::storage::peers::Peers;
 use crate::storage::writer::LocalWriter;
 use crate::storage::{duplicate, hold, keyring};
 use crate::telemetry::meter::Metric;
-use lictor_api::authorize::{self, Submitter};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
 use lictor_api::tasks::join;
 use lictor_api::{forward, hub, rpc};
-use lictor_catalog::{Command, Store};
+use lictor_catalog::Store;
 use lictor_consensus::News;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, WanEffect};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{Key, Lineage};
+use lictor_gossip::{Key, Lineage, ListJob};
 use lictor_local::checks::Probe;
-use lictor_local::{Credential, SyncTicket};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
@@ -40,6 +39,8 @@ use tokio::sync::mpsc::UnboundedSender;
 
 /// Timeout for sending a report on the replica. By then, a later report has replaced it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A full sample of the members is chosen anew for one in so many local views.
+const PEERS_REFRESH_VIEWS: u64 = 61;
 
 /// Everything that an agent's effects need.
 pub struct EffectRunner {
@@ -89,6 +90,11 @@ impl EffectRunner {
             Effect::Bootstrap { address, message } => self.bootstrap(address, message),
             Effect::Report { address, report } => self.report(address, &report),
             Effect::Digest(store) => self.digest(store),
+            Effect::ListJob(job) => self.run_list_job(*job),
+            Effect::ServersChanged => {
+                self.persist_peers(&self.handle.local.load_full());
+                self.handle.leadership.send_modify(|changes| *changes += 1);
+            }
             Effect::ConfirmServer(claim) => self.confirm_server(claim),
             Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
             Effect::Lineage(lineage) => self.set_cluster(lineage),
@@ -130,8 +136,10 @@ impl EffectRunner {
             Effect::Publish { view, touched } => self.publish(view, touched),
             Effect::PublishLocal(local) => self.publish_local(local),
             Effect::Answer { ticket, answer } => self.handle.answer(ticket, answer),
-            Effect::Fetch { ticket, known } => self.fetch(ticket, known),
-            Effect::Push { ticket, command, credential } => self.push(ticket, command, credential),
+            Effect::Fetch { ticket, known } => anti_entropy::fetch(&self.dispatcher, ticket, known),
+            Effect::Push { ticket, command, credential } => {
+                anti_entropy::push(&self.dispatcher, ticket, command, credential)
+            }
             Effect::Told { after } => self.handle.meter.took(Metric::ToCatalog, after),
             Effect::Conditions(found) => {
                 self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
@@ -191,6 +199,14 @@ impl EffectRunner {
         });
     }
 
+    fn run_list_job(&self, job: ListJob) {
+        let handle = Arc::clone(&self.handle);
+        tokio::task::spawn_blocking(move || {
+            // Unlike gossip's lane, this one is never full, and gossip counts its jobs.
+            let _ = handle.mailbox.push(Lane::Disk, Event::ListJobFinished(Box::new(job.run())));
+        });
+    }
+
     fn confirm_server(&self, claim: ServerClaim) {
         task::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
@@ -198,7 +214,10 @@ impl EffectRunner {
     /// The hub first: a client that has seen the new view must find the hub at least as new.
     fn publish(&self, view: Arc<View>, touched: lictor_catalog::Touched) {
         let replaced = touched.all;
-        self.hub.published(Arc::clone(&view), touched);
+        // The hub takes a view that is only more recent when it wakes for another reason.
+        if replaced || !hub_thread::is_renewal(&self.handle.view.load(), &view) || view.is_outdated(clock::now()) {
+            self.hub.published(Arc::clone(&view), touched);
+        }
         let old = self.handle.view.swap(Arc::clone(&view));
         if forward::leadership_differs(&old, &view) {
             self.handle.leadership.send_modify(|changes| *changes += 1);
@@ -223,16 +242,15 @@ impl EffectRunner {
     fn publish_local(&mut self, local: Arc<LocalView>) {
         let before = self.handle.local.load_full();
         let members_changed = !Arc::ptr_eq(&before.members, &local.members);
-        if members_changed {
+        // In a long list, other members than the servers are only a sample, which need not follow each change.
+        let is_sample_complete = self.peers.len() >= join::PEERS_MAX;
+        if members_changed && (!is_sample_complete || local.version.is_multiple_of(PEERS_REFRESH_VIEWS)) {
             self.persist_peers(&local);
         }
         if hub::is_news_of_own(&before, &local) {
             self.hub.told(Arc::clone(&local));
         }
         self.handle.show_local(&local);
-        if forward::servers_differ(&before, &local, &self.handle.facts.config.datacenter) {
-            self.handle.leadership.send_modify(|changes| *changes += 1);
-        }
     }
 
     /// Publishes and persists the gossip keys, before the change is acknowledged. If they cannot be written, the change lasts
@@ -263,30 +281,5 @@ impl EffectRunner {
             let history = servers.history().clone();
             self.files.persist_cluster(Peers { lineage: servers.lineage(), addresses: peers, history });
         }
-    }
-
-    /// Sends a write of anti-entropy to the leader. Its result returns as an event.
-    fn push(&self, ticket: SyncTicket, command: Command, credential: Credential) {
-        let dispatcher = Arc::clone(&self.dispatcher);
-        task::spawn(async move {
-            let send = |event| {
-                let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
-            };
-            let token = dispatcher.speakers.credential(&credential);
-            let result = authorize::submit(&*dispatcher, command, Submitter::Token(&token), || send(Event::Held)).await;
-            send(Event::Pushed { ticket, result });
-        });
-    }
-
-    /// Reads this node's rows for anti-entropy. They return as an event.
-    fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {
-        let dispatcher = Arc::clone(&self.dispatcher);
-        task::spawn(async move {
-            let send = |event| {
-                let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
-            };
-            let rows = rows::fetch_own_rows(&*dispatcher, known, || send(Event::Held)).await;
-            send(Event::Fetched { ticket, rows });
-        });
     }
 }

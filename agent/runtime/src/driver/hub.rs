@@ -5,6 +5,7 @@ use crate::limits::budget::Budget;
 use crate::os::clock;
 use crate::telemetry::meter::{Meter, Metric};
 use lictor_api::call::Read;
+use lictor_api::forward::leadership_differs;
 use lictor_api::hub::{self, Counters, Evaluated, Evaluation, Found, Full, Thresholds, Unheard, WaitId, Waiter};
 use lictor_base::time::Instant;
 use lictor_catalog::Touched;
@@ -176,6 +177,11 @@ impl Inbox {
     }
 }
 
+/// Whether a view differs from an earlier one only in the times of contact and the lease.
+pub(super) fn is_renewal(earlier: &View, view: &View) -> bool {
+    earlier.applied == view.applied && !leadership_differs(earlier, view)
+}
+
 fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, workers: Option<Workers>) {
     let mut inbox = Inbox { messages, next: None };
     let mut hub = match workers {
@@ -184,12 +190,21 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
     };
     let mut waiters: HashMap<WaitId, ResultSender> = HashMap::new();
     let mut answers = Vec::new();
+    let mut current: Option<Arc<View>> = None;
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
         let message = inbox.take(timeout);
         // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
         let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
         let was_idle = waiters.is_empty();
+        let latest = handle.view.load();
+        if let Some(current) =
+            current.as_mut().filter(|current| current.heard < latest.heard && is_renewal(current, &latest))
+        {
+            *current = Arc::clone(&latest);
+            hub.published(Arc::clone(current), &Touched::default(), &mut answers);
+        }
+        drop(latest);
         match message {
             Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
@@ -207,6 +222,7 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
                 waiters.remove(&id);
             }
             Ok(Message::Published(view, touched, since)) => {
+                current = Some(Arc::clone(&view));
                 hub.published(view, &touched, &mut answers);
                 if !answers.is_empty() {
                     handle.meter.took_each(Metric::ToWatchers, answers.len(), clock::now().since(since));

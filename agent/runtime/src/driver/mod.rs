@@ -1,5 +1,6 @@
 //! Drives the state machine and the request path: their threads, their effects, and the I/O behind `lictor_api`'s `Host`.
 
+pub(crate) mod anti_entropy;
 mod audit;
 pub mod core;
 pub mod dispatch;

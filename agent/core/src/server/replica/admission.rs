@@ -65,14 +65,14 @@ impl Replica {
             self.answers.extend(self.admission.refuse_all(Unserved::Busy));
         }
         let is_pending = |(epoch, index)| epoch == self.status.epoch && index > self.status.applied;
-        if self.admission.last.is_some_and(is_pending) || self.admission.refusal_tick == Some(self.ticks) {
+        if self.admission.last.is_some_and(is_pending) || self.admission.refusal_tick == Some(self.ticks.count) {
             return false;
         }
         let Some((ticket, command, size)) = self.admission.queue.pop_front() else { return false };
         self.admission.queued_bytes -= size;
         let index = self.admit(ticket, command, now);
         self.admission.last = index.map(|index| (self.status.epoch, index));
-        self.admission.refusal_tick = index.is_none().then_some(self.ticks);
+        self.admission.refusal_tick = index.is_none().then_some(self.ticks.count);
         index.is_some()
     }
 

@@ -52,7 +52,7 @@ impl Role {
         if self.recovering.is_some() {
             return;
         }
-        let confirmed = self.members.iter().filter_map(|member| self.candidate(member));
+        let confirmed = self.servers.iter().filter_map(|member| self.candidate(member));
         let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
         let waiting = self.bootstrap_obstacle().or_else(|| {
             let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
@@ -75,7 +75,7 @@ impl Role {
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
-                    let server = self.members.iter().find(|member| member.id == to).and_then(ServerTags::of);
+                    let server = self.servers.iter().find(|member| member.id == to).and_then(ServerTags::of);
                     if let Some(server) = server {
                         effects.push(Effect::Bootstrap { address: server.rpc, message });
                     }

@@ -7,12 +7,12 @@ use lictor_gossip::Member;
 use uuid::Uuid;
 
 impl Role {
-    /// To be called with the new list of members, before it replaces the old one.
+    /// To be called with the new list of servers, before it replaces the old one.
     pub(super) fn warn_of_foreign_servers(&self, members: &[Member]) {
         let Some(ours) = self.cluster else { return };
         for member in members {
             let Some(why) = incompatibility(member, ours) else { continue };
-            let before = self.members.iter().find(|old| old.id == member.id).and_then(|old| incompatibility(old, ours));
+            let before = self.servers.iter().find(|old| old.id == member.id).and_then(|old| incompatibility(old, ours));
             if before.as_ref() != Some(&why) {
                 tracing::warn!("server {} at {} {why}", member.name, member.address);
             }

@@ -45,7 +45,7 @@ impl Role {
             History::Log => {
                 "move the directory raft and the file peers out of its data directory, and restart it".to_owned()
             }
-            History::Peers if self.config.expect > 1 && !self.members.iter().any(is_failed_server) => return None,
+            History::Peers if self.config.expect > 1 && !self.servers.iter().any(is_failed_server) => return None,
             History::Peers => "stop it, remove the file peers from its data directory, and start it again".to_owned(),
         };
         Some(format!(

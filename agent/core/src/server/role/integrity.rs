@@ -43,7 +43,7 @@ impl Role {
         let Some(replica) = &mut self.replica else { return };
         if envelope.is_election()
             && self.verifier.integrity().is_unconfirmed()
-            && let Some(end) = unreported_end(&self.members, from)
+            && let Some(end) = unreported_end(&self.servers, from)
         {
             self.verifier.assume_report(from, end, replica.status(), now);
         }
@@ -109,7 +109,7 @@ impl Role {
         let name = |engine: EngineId| {
             let replica = self.replica.as_ref()?;
             let id = replica.status().members.node(engine)?;
-            let member = self.members.iter().find(|member| member.id == id).map(|member| &member.name);
+            let member = self.servers.iter().find(|member| member.id == id).map(|member| &member.name);
             let name = member.or_else(|| replica.store().node_by_id(id).map(|node| &node.name));
             Some(name.map_or_else(|| id.to_string(), ToString::to_string))
         };

@@ -1,6 +1,6 @@
 //! The leader's periodic work: it makes the catalog match gossip, and the voters match the live servers.
 
-use super::{FULL_PASS_INTERVAL, Role, SHORT_PASS_INTERVAL};
+use super::{Role, SHORT_PASS_INTERVAL, SWEEP_INTERVAL};
 use crate::effect::Effect;
 use crate::server::replica::DivergenceError;
 use crate::server::tags::ServerTags;
@@ -16,8 +16,6 @@ use std::time::Duration;
 const SLICE_DELAY: Duration = Duration::from_millis(1);
 /// How far the time of day in the log may be off, in ms.
 const CLOCK_SKEW_MAX_MS: u64 = 10_000;
-/// Maximum number of writes in one pass; the next pass continues.
-const PASS_WRITES_MAX: usize = 256;
 
 impl Role {
     /// One pass of the leader's work.
@@ -28,35 +26,38 @@ impl Role {
             self.next_pass = now + crate::server::replica::TICK;
             return;
         }
-        let commands = self.pass_commands(now);
-        let finished = self.reconciler.is_finished();
-        let Some(replica) = &mut self.replica else { return };
-        let mut has_more_work = commands.len() > PASS_WRITES_MAX;
-        for command in commands.into_iter().take(PASS_WRITES_MAX) {
-            match replica.propose(command, now) {
-                Ok((index, _)) => self.last_proposed = index,
-                Err(_) => {
-                    has_more_work = true;
-                    break;
-                }
-            }
+        if now >= self.next_sweep {
+            self.next_sweep = now + SWEEP_INTERVAL;
+            self.reconciler.start_sweep(replica.store());
         }
-        if has_more_work {
-            self.reconciler.look_again();
-        } else if !finished {
-            self.next_pass = now + SLICE_DELAY;
-            return;
+        if std::mem::take(&mut self.has_date_jumped) {
+            self.reconciler.restart_grace_periods();
+        }
+        let commands = self.pass_commands(now);
+        let Some(replica) = &mut self.replica else { return };
+        for command in commands {
+            let Ok((index, _)) = replica.propose(command, now) else {
+                self.next_sweep = now + SHORT_PASS_INTERVAL;
+                self.reconciler.discard_work();
+                break;
+            };
+            self.last_proposed = index;
         }
         let leaves = |member: &Member| {
             member.status == MemberStatus::Alive && ServerTags::of(member).is_some_and(|tags| tags.leaving)
         };
-        has_more_work |= !finished
+        let mut has_more_work = self.reconciler.has_written()
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
-            || self.members.iter().any(leaves);
+            || self.servers.iter().any(leaves);
         has_more_work |= self.update_configuration(now);
-        let next = now + if has_more_work { SHORT_PASS_INTERVAL } else { FULL_PASS_INTERVAL };
-        self.next_pass = self.reconciler.due().map_or(next, |due| next.min(due.max(now + SHORT_PASS_INTERVAL)));
+        let soon = now + SHORT_PASS_INTERVAL;
+        let deadlines = [
+            (!self.reconciler.is_finished()).then(|| now + SLICE_DELAY),
+            has_more_work.then_some(soon),
+            self.reconciler.due().map(|due| due.max(soon)),
+        ];
+        self.next_pass = deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min);
     }
 
     /// Proposes the next change of voters and learners, if one is due. Returns whether to look again soon.
@@ -72,7 +73,7 @@ impl Role {
         let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
         self.electorate
             .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
-        let Some(target) = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress)
+        let Some(target) = self.electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress)
         else {
             return self.electorate.has_failed_voter();
         };
@@ -94,7 +95,7 @@ impl Role {
         // Changes of status get their timestamps from this clock, so it is set first.
         let mut commands: Vec<Command> =
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
-        commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
+        commands.extend(self.reconciler.next_writes(now, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
             let level = self.next_feature_level(now);
             commands.extend(level.map(Command::FeatureLevel));

@@ -29,14 +29,14 @@ impl Role {
         let replica = self.replica.as_ref()?;
         let status = replica.status();
         let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
-        let living = others.filter(|voter| alive(&self.members, voter) && !self.is_leaving(voter));
+        let living = others.filter(|voter| alive(&self.servers, voter) && !self.is_leaving(voter));
         living
             .max_by_key(|voter| (replica.is_responsive(voter.engine, now), status.progress.get(&voter.engine)))
             .map(|voter| voter.engine)
     }
 
     fn is_leaving(&self, voter: &Voter) -> bool {
-        let member = self.members.iter().find(|member| member.id == voter.node);
+        let member = self.servers.iter().find(|member| member.id == voter.node);
         member.and_then(ServerTags::of).is_some_and(|tags| tags.leaving)
     }
 }

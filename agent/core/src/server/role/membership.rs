@@ -4,6 +4,7 @@ use super::Role;
 use crate::effect::ServerClaim;
 use crate::server::claims::Claims;
 use crate::server::replica::Peer;
+use crate::server::roster::Roster;
 use crate::server::tags::ServerTags;
 use crate::server::trust::GossipTrust;
 use lictor_base::time::Instant;
@@ -12,26 +13,68 @@ use lictor_gossip::{Member, MemberStatus};
 use uuid::Uuid;
 
 impl Role {
-    /// Takes the new list of members.
-    pub fn members(&mut self, members: &[Member], now: Instant) {
-        // Even an unconfirmed cluster must keep this server from bootstrapping a second one.
-        let candidates = members.iter().filter_map(|member| self.candidate(member));
-        self.established = candidates.filter(|candidate| candidate.cluster.is_some()).collect();
-        let members = match &mut self.claims {
-            Some(claims) => claims.filter(members, self.config.me, self.cluster, now),
-            None => members.to_vec(),
-        };
-        self.warn_of_foreign_servers(&members);
-        if let Some(replica) = &self.replica {
-            self.reconciler.note_reaped(&self.members, &members, replica.store());
+    /// Takes the members that gossip has removed, and those that are new or have changed.
+    pub(crate) fn change_members(&mut self, removed: &[Uuid], changed: &[&Member], now: Instant) {
+        let mut unlisted = Vec::new();
+        for id in removed {
+            self.claimants.remove(id);
+            unlisted.extend(self.reconciler.remove_member(*id));
         }
-        self.members = members;
+        for &member in changed {
+            if member.is_server() || self.claimants.contains_key(&member.id) {
+                self.claimants.insert(member.id, member.clone());
+            } else {
+                self.reconciler.set_member(member);
+            }
+        }
+        self.update_servers(now);
+        if let Some(replica) = &self.replica {
+            self.reconciler.note_reaped(unlisted, replica.store());
+        }
+    }
+
+    pub(in crate::server) const fn roster(&self) -> &Roster {
+        &self.reconciler.roster
+    }
+
+    /// Decides anew which of the claimants are servers.
+    pub(crate) fn update_servers(&mut self, now: Instant) {
+        let mut claimants = Vec::from_iter(self.claimants.values().cloned());
+        claimants.sort_by(|a, b| a.name.cmp(&b.name));
+        // Even an unconfirmed cluster must keep this server from bootstrapping a second one.
+        let candidates = claimants.iter().filter_map(|member| self.candidate(member));
+        self.established = candidates.filter(|candidate| candidate.cluster.is_some()).collect();
+        let servers = match &mut self.claims {
+            Some(claims) => claims.filter(&claimants, self.config.me, self.cluster, now),
+            None => claimants,
+        };
+        self.warn_of_foreign_servers(&servers);
+        for server in &servers {
+            self.reconciler.set_member(server);
+        }
+        let is_believed_server = |id: &Uuid| self.reconciler.roster.get(*id).is_some_and(Member::is_server);
+        self.claimants.retain(|id, claimant| claimant.is_server() || is_believed_server(id));
+        self.servers = servers;
+        self.servers.extend(self.missing_peers());
         self.update_brake(now);
-        self.reconciler.look_again();
         self.next_pass = now;
         self.next_poll = now;
         self.update_peers();
         self.watch_upgrade(now);
+    }
+
+    /// The voters and learners that gossip lists, and that are missing in `servers`: they run as client agents now.
+    fn missing_peers(&self) -> Vec<Member> {
+        let peers = self.replica.iter().flat_map(|replica| replica.status().members.all());
+        let missing = peers.filter(|peer| self.servers.iter().all(|server| server.id != peer.node));
+        missing.filter_map(|peer| self.roster().get(peer.node)).cloned().collect()
+    }
+
+    /// The log may have changed the voters.
+    pub(super) fn add_missing_peers(&mut self, now: Instant) {
+        if !self.missing_peers().is_empty() {
+            self.update_servers(now);
+        }
     }
 
     /// Takes the last contacts of agents with any server, and returns the agents whose contacts are needed next.
@@ -49,7 +92,7 @@ impl Role {
     pub(super) fn update_brake(&mut self, now: Instant) {
         let Some(replica) = self.replica.as_ref().filter(|_| self.was_settled) else { return };
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
-        if self.reconciler.update_brake(now, unix_ms, &self.members, replica.store()) {
+        if self.reconciler.update_brake(now, unix_ms, replica.store()) {
             self.next_pass = now;
         }
     }
@@ -58,13 +101,14 @@ impl Role {
         self.reconciler.brake.condition().filter(|_| self.was_settled)
     }
 
-    /// Takes effect with the next list of members.
+    /// Takes effect with the next [`Self::update_servers`].
     pub(crate) fn set_trust(&mut self, trust: GossipTrust) {
         self.reconciler.trust = trust;
+        self.next_sweep = Instant::default();
         if trust == GossipTrust::Full {
             self.claims = None;
         } else if self.claims.is_none() {
-            self.claims = Some(Claims::trusting(&self.members, self.cluster));
+            self.claims = Some(Claims::trusting(&self.servers, self.cluster));
         }
     }
 
@@ -72,35 +116,35 @@ impl Role {
         self.claims.is_none()
     }
 
-    /// The server port has confirmed the claim of one of `members`, the current list of gossip.
-    pub(crate) fn confirm(&mut self, claim: ServerClaim, members: &[Member], now: Instant) {
+    /// The server port has confirmed the claim of a member.
+    pub(crate) fn confirm(&mut self, claim: ServerClaim, now: Instant) {
         let owner = self.replica.as_ref().and_then(|replica| replica.status().members.node(claim.engine));
         let Some(claims) = &mut self.claims else { return };
         if owner == Some(claim.node) {
             claims.evict_copies(claim);
         }
         if owner.is_none_or(|node| node == claim.node) && claims.confirm(claim) {
-            self.members(members, now);
+            self.update_servers(now);
         }
     }
 
     /// Whether a voter or learner is down, and so may still run an earlier release.
     pub(super) fn has_absent_peer(&self) -> bool {
-        let is_live = |node| self.members.iter().any(|member| member.id == node && member.is_live());
+        let is_live = |node| self.servers.iter().any(|member| member.id == node && member.is_live());
         self.replica.as_ref().is_some_and(|replica| !replica.status().members.all().all(|peer| is_live(peer.node)))
     }
 
     /// Whether a voter or learner is alive, but what it supports is not known yet.
     pub(super) fn has_unconfirmed_peer(&self) -> bool {
         let Some(replica) = &self.replica else { return false };
-        let mut unconfirmed = self.members.iter().filter(|member| member.is_live() && member.tags.is_empty());
+        let mut unconfirmed = self.servers.iter().filter(|member| member.is_live() && member.tags.is_empty());
         unconfirmed.any(|member| replica.status().members.all().any(|peer| peer.node == member.id))
     }
 
     pub(super) fn update_peers(&mut self) {
         let datacenter = &self.config.datacenter;
         let peers = self
-            .members
+            .servers
             .iter()
             .filter_map(|member| ServerTags::of(member).map(|tags| (member, tags)))
             .filter(|(_, tags)| tags.datacenter == *datacenter)

@@ -51,7 +51,7 @@ impl Role {
         let successor = to.map(|to| voters.iter().find(|voter| voter.node == to && voter.engine != self.engine));
         let refused = match successor {
             Some(None) => to.map(OperationError::NotAVoter),
-            Some(Some(successor)) if !alive(&self.members, successor) => Some(OperationError::NoHeir),
+            Some(Some(successor)) if !alive(&self.servers, successor) => Some(OperationError::NoHeir),
             Some(Some(_)) => None,
             None => self.successor(now).is_none().then_some(OperationError::NoHeir),
         };
@@ -66,7 +66,7 @@ impl Role {
         };
         let members = &replica.status().members;
         let left: Vec<_> = members.voters.iter().filter(|voter| voter.node != node).copied().collect();
-        let living = left.iter().filter(|voter| alive(&self.members, voter)).count();
+        let living = left.iter().filter(|voter| alive(&self.servers, voter)).count();
         let refused = if members.all().all(|member| member.node != node) {
             Some(OperationError::NotFound(node))
         } else if left.len() < members.voters.len() && !keeps_quorum(living, left.len()) {

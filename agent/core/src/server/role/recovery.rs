@@ -54,7 +54,7 @@ impl Role {
         if self.last_led_at.is_some_and(|last_led_at| now.since(last_led_at) < LEADERLESS_AFTER) {
             return None;
         }
-        let later = self.members.iter().find(|member| {
+        let later = self.servers.iter().find(|member| {
             let theirs = ServerTags::of(member).and_then(|tags| tags.cluster);
             member.status == MemberStatus::Alive
                 && theirs.is_some_and(|theirs| lineage::supersedes(theirs, ours))
@@ -82,7 +82,7 @@ impl Role {
         let voters = &status.members.voters;
         let describe = |member: &Member| format!("{} ({})", member.name, member.address.ip());
         let name = |voter: &Voter| {
-            let member = self.members.iter().find(|member| member.id == voter.node);
+            let member = self.servers.iter().find(|member| member.id == voter.node);
             member.map_or_else(|| voter.node.to_string(), describe)
         };
         if !status.members.is_voter(self.engine) {
@@ -98,7 +98,7 @@ impl Role {
         }
         let others: Vec<&Voter> = living.iter().filter(|voter| voter.engine != self.engine).collect();
         for other in others.iter().filter(|other| !conflicting.contains(other)) {
-            let tags = self.members.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
+            let tags = self.servers.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
             match tags.and_then(|tags| tags.log_end) {
                 None => return Err(ClusterRecoveryError::Silent(name(other))),
                 Some(end) if end > status.end => return Err(ClusterRecoveryError::Staler { fresher: name(other) }),
@@ -110,7 +110,7 @@ impl Role {
         }
         let situation = format!("{cluster} {} {lost:?} {others:?}", status.end);
         // Learners have a log of this cluster too, as do voters that were removed while they were down.
-        let non_voters = self.members.iter().filter(|member| {
+        let non_voters = self.servers.iter().filter(|member| {
             member.status == MemberStatus::Alive
                 && ServerTags::of(member).is_some_and(|tags| tags.cluster == Some(cluster))
                 && voters.iter().all(|voter| voter.node != member.id)

@@ -81,7 +81,7 @@ impl Role {
     pub(super) fn is_hold_shared(&self) -> bool {
         let Some(hold) = self.upgrade.hold else { return true };
         let can_raise = |member: &&Member| ServerTags::of(member).is_some_and(|tags| tags.level > hold);
-        let mut servers = self.members.iter().filter(|member| member.is_live()).filter(can_raise);
+        let mut servers = self.servers.iter().filter(|member| member.is_live()).filter(can_raise);
         servers.all(|server| hold_of(server) == Some(hold))
     }
 
@@ -101,7 +101,7 @@ impl Role {
             self.upgrade.offer = None;
             return;
         };
-        if self.members.iter().any(|member| member.is_server() && hold_of(member) == Some(current)) {
+        if self.servers.iter().any(|member| member.is_server() && hold_of(member) == Some(current)) {
             self.begin_hold();
         }
         let common = self.server_levels().iter().map(|server| server.level).min().flatten();
@@ -114,12 +114,12 @@ impl Role {
     /// The voters and learners, and the live servers that are about to be added.
     pub(super) fn server_levels(&self) -> Vec<ServerLevel> {
         let peers = self.replica.iter().flat_map(|replica| replica.status().members.all()).map(|peer| peer.node);
-        let live = self.members.iter().filter(|member| member.is_live() && member.is_server());
+        let live = self.servers.iter().filter(|member| member.is_live() && member.is_server());
         let mut ids: Vec<_> = peers.chain(live.map(|member| member.id)).collect();
         ids.sort_unstable();
         ids.dedup();
         let server = |id| {
-            let member = self.members.iter().find(|member| member.id == id);
+            let member = self.servers.iter().find(|member| member.id == id);
             ServerLevel {
                 id,
                 name: member.map_or_else(|| id.to_string(), |member| member.name.to_string()),
@@ -147,7 +147,7 @@ impl Role {
         if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
             return Some(level);
         }
-        undelayed_level(&self.members, self.feature_level(), &self.config.datacenter, || self.has_absent_peer())
+        undelayed_level(&self.servers, self.feature_level(), &self.config.datacenter, || self.has_absent_peer())
             .filter(|_| !self.has_unconfirmed_peer())
     }
 

@@ -1,0 +1,53 @@
+//! Released functions that take a whole list of members. A server itself passes on only the changes.
+
+use super::reconcile::Reconciler;
+use super::role::Role;
+use super::roster::Roster;
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Store};
+use lictor_gossip::Member;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use uuid::Uuid;
+
+fn missing_in(members: &[Member], roster: &Roster) -> Vec<Uuid> {
+    let listed: BTreeSet<Uuid> = members.iter().map(|member| member.id).collect();
+    roster.iter().map(|member| member.id).filter(|id| !listed.contains(id)).collect()
+}
+
+impl Role {
+    /// Takes the new list of members.
+    pub fn members(&mut self, members: &[Member], now: Instant) {
+        self.change_members(&missing_in(members, self.roster()), &Vec::from_iter(members), now);
+    }
+}
+
+impl Reconciler {
+    /// The writes that make the catalog match these members; none if it does already. A long list is processed in
+    /// slices, one per call, until [`Self::is_finished`]; members that have changed come first.
+    pub fn wish(
+        &mut self,
+        now: Instant,
+        members: &[Member],
+        store: &Store,
+        me: Uuid,
+        reap_after: Duration,
+    ) -> Vec<Command> {
+        let begins_pass = self.is_finished();
+        for id in missing_in(members, &self.roster) {
+            self.remove_member(id);
+        }
+        for member in members {
+            self.set_member(member);
+        }
+        if begins_pass {
+            self.start_sweep(store);
+        }
+        self.next_writes(now, store, me, reap_after)
+    }
+
+    /// To be called when not all writes were proposed: the next call of [`Self::wish`] then begins a new pass.
+    pub fn look_again(&mut self) {
+        self.discard_work();
+    }
+}

@@ -1,0 +1,71 @@
+//! Which members and nodes the leader has yet to compare.
+
+use crate::server::roster::Roster;
+use lictor_catalog::Store;
+use lictor_gossip::Member;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Maximum number of members, and of nodes, that begin one slice.
+const SLICE_MAX: usize = 256;
+
+/// Changes come first, and the sweep takes the room that they leave.
+#[derive(Debug, Default)]
+pub(super) struct Worklist {
+    /// Each with whether it is live, so that failures are written first.
+    members: BTreeSet<(bool, Uuid)>,
+    /// By case-folded name.
+    nodes: BTreeSet<Arc<str>>,
+    swept_members: Vec<Uuid>,
+    swept_nodes: Vec<Arc<str>>,
+}
+
+/// What one pass compares.
+#[derive(Debug, Default)]
+pub(super) struct Slice {
+    pub(super) members: BTreeSet<Uuid>,
+    pub(super) nodes: BTreeSet<Arc<str>>,
+}
+
+impl Worklist {
+    pub(super) fn add_member(&mut self, member: &Member) {
+        self.members.insert((member.is_live(), member.id));
+    }
+
+    /// For an ID that gossip may not know.
+    pub(super) fn add_id(&mut self, id: Uuid) {
+        self.members.insert((false, id));
+    }
+
+    pub(super) fn add_node(&mut self, folded_name: Arc<str>) {
+        self.nodes.insert(folded_name);
+    }
+
+    pub(super) fn start_sweep(&mut self, roster: &Roster, store: &Store) {
+        let unchanged = roster.iter().filter(|member| !self.members.contains(&(member.is_live(), member.id)));
+        self.swept_members = unchanged.map(|member| member.id).collect();
+        self.swept_nodes = store.nodes().map(|node| node.name.folded()).collect();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.nodes.is_empty() && self.swept_members.is_empty() && self.swept_nodes.is_empty()
+    }
+
+    /// A change of a member concerns its node, and that of a node the members with its name or ID.
+    pub(super) fn next_slice(&mut self, roster: &Roster, store: &Store) -> Slice {
+        let members = std::iter::from_fn(|| self.members.pop_first()).take(SLICE_MAX);
+        let mut members: BTreeSet<Uuid> = members.map(|(_, id)| id).collect();
+        let mut nodes: BTreeSet<Arc<str>> = std::iter::from_fn(|| self.nodes.pop_first()).take(SLICE_MAX).collect();
+        nodes.extend(members.iter().filter_map(|id| store.node_by_id(*id)).map(|node| node.name.folded()));
+        nodes.extend(members.iter().filter_map(|id| roster.get(*id)).map(|member| member.name.folded()));
+        for name in &nodes {
+            members.extend(roster.named(name).chain(store.node(name).and_then(|node| node.id)));
+        }
+        let room = SLICE_MAX.saturating_sub(members.len());
+        members.extend(std::iter::from_fn(|| self.swept_members.pop()).take(room));
+        let room = SLICE_MAX.saturating_sub(nodes.len());
+        nodes.extend(std::iter::from_fn(|| self.swept_nodes.pop()).take(room));
+        Slice { members, nodes }
+    }
+}

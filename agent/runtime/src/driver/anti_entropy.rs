@@ -1,0 +1,34 @@
+//! Runs the reads and writes of anti-entropy. Their results return as events.
+
+use super::dispatch::Dispatcher;
+use crate::handle::mailbox::Lane;
+use crate::os::task;
+use lictor_api::authorize::{self, Submitter};
+use lictor_api::cache::rows;
+use lictor_catalog::Command;
+use lictor_core::event::Event;
+use lictor_local::{Credential, SyncTicket};
+use std::sync::Arc;
+
+fn send(dispatcher: &Dispatcher, event: Event) {
+    let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
+}
+
+/// Sends a write to the leader.
+pub(crate) fn push(dispatcher: &Arc<Dispatcher>, ticket: SyncTicket, command: Command, credential: Credential) {
+    let host = Arc::clone(dispatcher);
+    task::spawn(async move {
+        let token = host.speakers.credential(&credential);
+        let result = authorize::submit(&*host, command, Submitter::Token(&token), || send(&host, Event::Held)).await;
+        send(&host, Event::Pushed { ticket, result });
+    });
+}
+
+/// Reads this node's rows.
+pub(crate) fn fetch(dispatcher: &Arc<Dispatcher>, ticket: SyncTicket, known: Option<u64>) {
+    let host = Arc::clone(dispatcher);
+    task::spawn(async move {
+        let rows = rows::fetch_own_rows(&*host, known, || send(&host, Event::Held)).await;
+        send(&host, Event::Fetched { ticket, rows });
+    });
+}
