@@ -9,6 +9,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::Outcome;
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
+use std::convert::Infallible;
 use std::time::Duration;
 
 /// An attempt that took this long is assumed to have blocked at a server, and restarts the hold time. It is shorter
@@ -40,21 +41,52 @@ pub struct RetryState {
     /// 0 at the origin, which is the agent that the client called.
     pub hops: u8,
     pub operation: Operation,
-    /// The origin keeps trying until then.
+    /// The request is retried until then.
     pub hold_until: Instant,
     pub tries: u32,
     /// A response was lost: the write may have been applied.
     lost: bool,
     backoff: Backoff,
+    /// For how long this agent holds the request.
+    hold: Duration,
+    /// Until then, the hold time starts again after each attempt that has waited at a server.
+    blocks_until: Option<Instant>,
+    attempt_start: Instant,
 }
 
 impl RetryState {
     pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
-        Self { hops, operation, hold_until, tries: 0, lost: false, backoff: RETRY }
+        Self {
+            hops,
+            operation,
+            hold_until,
+            tries: 0,
+            lost: false,
+            backoff: RETRY,
+            hold: Duration::ZERO,
+            blocks_until: None,
+            attempt_start: Instant(0),
+        }
     }
 
-    /// Decides what to do after an attempt.
+    /// For a request whose first attempt begins now. The origin holds it longest, and the second server not at all.
+    fn starting(hops: u8, operation: Operation, hold: Duration, blocks_until: Option<Instant>, now: Instant) -> Self {
+        let hold = match hops {
+            0 => hold,
+            1 => hold.min(SERVER_HOLD),
+            _ => Duration::ZERO,
+        };
+        Self { hold, blocks_until, attempt_start: now, ..Self::new(hops, operation, now + hold) }
+    }
+
+    /// Decides what to do after an attempt. A forwarded request is not retried unless it has a hold time.
     pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
+        let has_blocked = now.since(self.attempt_start) >= BLOCKED_MIN;
+        if has_blocked && self.blocks_until.is_some_and(|until| self.attempt_start < until) {
+            let attempt_start = self.attempt_start;
+            *self =
+                Self { attempt_start, ..Self::starting(self.hops, self.operation, self.hold, self.blocks_until, now) };
+        }
         self.tries += 1;
         let reason = match attempt {
             Attempt::Done(response) => return Decision::Done(response),
@@ -65,10 +97,22 @@ impl RetryState {
             }
             Attempt::Unserved(reason) => reason,
         };
-        if self.hops > 0 || now >= self.hold_until {
+        let is_held = now < self.hold_until && (self.hops == 0 || !self.hold.is_zero());
+        // The hold time must not end with the first server, which may be the only one without a leader.
+        let needs_second_server =
+            self.hops == 0 && self.tries == 1 && reason == Unserved::NoLeader && !self.hold.is_zero();
+        if !is_held && !needs_second_server {
             return if self.lost { Decision::Unknown } else { Decision::GiveUp(reason) };
         }
         Decision::Retry(self.backoff.delay(rng))
+    }
+
+    /// A new leader is usually ready in a moment, so the backoff starts again.
+    const fn begin_attempt(&mut self, now: Instant, has_new_leader: bool) {
+        self.attempt_start = now;
+        if has_new_leader {
+            self.backoff = RETRY;
+        }
     }
 }
 
@@ -118,49 +162,29 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
     is_final: impl Fn(Unserved) -> bool,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    let hold = match hops {
-        0 => host.hold(),
-        1 => host.hold().min(SERVER_HOLD),
-        _ => Duration::ZERO,
-    };
-    let mut begun = host.now();
-    // With 0 hops, since the hold time alone limits the retries here.
-    let mut retry = RetryState::new(0, operation, begun + hold);
+    let mut retry = RetryState::starting(hops, operation, host.hold(), blocks_until, host.now());
     loop {
         // Read before the attempt, so that a change of leadership during it ends the backoff after it.
         let leadership = host.leadership();
-        let result = attempt().await;
-        let reason = match result {
+        let failure: Attempt<Infallible> = match attempt().await {
             Attempt::Done(response) => return Ok(Some(response)),
             Attempt::Unserved(reason) if hops > 0 && (is_final(reason) || is_own_problem(host, reason)) => {
                 return Err(reason);
             }
-            Attempt::Unserved(reason) => Some(reason),
-            Attempt::Lost => None,
+            Attempt::Unserved(reason) => Attempt::Unserved(reason),
+            Attempt::Lost => Attempt::Lost,
         };
-        let now = host.now();
-        if blocks_until.is_some_and(|until| begun < until) && now.since(begun) >= BLOCKED_MIN {
-            retry = RetryState::new(0, operation, now + hold);
-        }
-        if hops == 0 && retry.tries == 0 && reason == Some(Unserved::NoLeader) {
-            // The hold time must not end with the first server, which may be the only one without a leader.
-            retry.hold_until = retry.hold_until.max(now + hold.min(Duration::from_millis(1)));
-        }
-        let failure = reason.map_or(Attempt::<()>::Lost, Attempt::Unserved);
-        let delay = match retry.after(failure, now, &mut host.rng()) {
-            Decision::Done(()) | Decision::Unknown => return Ok(None),
+        let is_busy = matches!(failure, Attempt::Unserved(Unserved::Busy));
+        let delay = match retry.after(failure, host.now(), &mut host.rng()) {
+            Decision::Unknown => return Ok(None),
             Decision::GiveUp(reason) => return Err(reason),
-            Decision::Retry(delay) if reason == Some(Unserved::Busy) => retry_delay(host, delay),
+            Decision::Retry(delay) if is_busy => retry_delay(host, delay),
             Decision::Retry(delay) if host.facts().config.server => delay.min(SERVER_RETRY_MAX),
             // The time that a server has held the attempt counts, or a failover would take longer.
-            Decision::Retry(delay) => stretched(host, delay).saturating_sub(now.since(begun)),
+            Decision::Retry(delay) => stretched(host, delay).saturating_sub(host.now().since(retry.attempt_start)),
         };
-        host.pause(delay.min(retry.hold_until.since(now)), leadership).await;
-        if host.leadership() != leadership {
-            // A new leader is usually ready in a moment.
-            retry.backoff = RETRY;
-        }
-        begun = host.now();
+        host.pause(delay.min(retry.hold_until.since(host.now())), leadership).await;
+        retry.begin_attempt(host.now(), host.leadership() != leadership);
     }
 }
 
