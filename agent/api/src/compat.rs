@@ -94,3 +94,9 @@ impl TokenResolver {
         !self.enabled() || self.config().down != DownPolicy::Deny && expiry.is_none_or(|expiry| now_ms < expiry)
     }
 }
+
+/// Whether the live servers differ between two views.
+pub fn servers_differ(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
+    let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
+    !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)
+}

@@ -5,20 +5,25 @@ use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use lictor_api::host::Host as _;
 use lictor_api::rpc::Failed;
+use lictor_base::backoff::stretch;
 use lictor_base::sync::lock;
+use lictor_base::time::Instant;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+/// As `runtime/src/rpc/client.rs`.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// The kind of requests on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Class {
+    /// A client agent's own requests, and its subscription.
+    Own,
     Short,
     Waiting,
-    /// Not shared.
-    Subscription,
 }
 
 /// The shared connections of a process, and its attempts to open them.
@@ -29,7 +34,11 @@ pub(super) struct Connection {
     /// `None` while it is being opened.
     result: Option<Result<(), Failed>>,
     waiters: Vec<Waker>,
+    last_used: Instant,
 }
+
+/// Keeps a connection from being closed as idle. `None` in a world without connections.
+pub(super) type ConnectionUse = Option<Arc<Mutex<Connection>>>;
 
 /// The caller that opens a connection. If it is dropped first, the attempt fails for those who wait.
 struct Opener(Arc<Mutex<Connection>>);
@@ -43,15 +52,31 @@ impl Drop for Opener {
 }
 
 impl SimHost {
+    pub(super) fn own_class(&self) -> Class {
+        if self.facts().config.server { Class::Short } else { Class::Own }
+    }
+
+    /// Closes a client agent's idle connections.
+    fn close_idle(&self, pool: &Pool) {
+        let timeout = IDLE_TIMEOUT * stretch(self.local().members.len());
+        lock(pool).retain(|_, connection| {
+            let is_used = self.facts().config.server || Arc::strong_count(connection) > 1;
+            let mut connection = lock(connection);
+            if is_used {
+                connection.last_used = self.now();
+            }
+            self.now().since(connection.last_used) < timeout
+        });
+    }
+
     /// Waits until a connection is open.
-    pub(super) async fn connect(&self, to: SocketAddr, class: Class) -> Result<(), Failed> {
-        let Some(pool) = self.pool.get() else { return Ok(()) };
-        if class == Class::Subscription {
-            return self.open(to).await;
-        }
+    pub(super) async fn connect(&self, to: SocketAddr, class: Class) -> Result<ConnectionUse, Failed> {
+        let Some(pool) = self.pool.get() else { return Ok(None) };
+        self.close_idle(pool);
         let is_usable = |connection: &Arc<Mutex<Connection>>| !matches!(lock(connection).result, Some(Err(_)));
         let shared = lock(pool).get(&(to, class)).cloned().filter(is_usable);
         let connection = shared.clone().unwrap_or_default();
+        lock(&connection).last_used = self.now();
         if shared.is_none() {
             lock(pool).insert((to, class), Arc::clone(&connection));
             let opener = Opener(Arc::clone(&connection));
@@ -65,7 +90,8 @@ impl SimHost {
             }
             connection.result.clone().map_or(Poll::Pending, Poll::Ready)
         })
-        .await
+        .await?;
+        Ok(Some(connection))
     }
 
     /// A client agent fails at once during the backoff after a failure.
@@ -106,13 +132,15 @@ impl World {
         }
     }
 
-    /// The number of open connections at a server, with those of subscriptions.
+    /// The number of open connections at a server.
     pub(super) fn connections_to(&self, server: usize) -> u64 {
         let address = self.nodes[server].rpc_address();
-        let mut count = self.process(server).map_or(0, |server| Arc::strong_count(&server.host.subscriptions) - 1);
+        let mut count = 0;
         for host in self.nodes.iter().filter_map(|node| Some(&node.process.as_ref()?.host)) {
-            let Some(pool) = host.pool.get().map(lock) else { continue };
-            let shared = pool.range((address, Class::Short)..(address, Class::Subscription));
+            let Some(pool) = host.pool.get() else { continue };
+            host.close_idle(pool);
+            let pool = lock(pool);
+            let shared = pool.range((address, Class::Own)..=(address, Class::Waiting));
             count += shared.filter(|(_, connection)| lock(connection).result == Some(Ok(()))).count();
         }
         count as u64

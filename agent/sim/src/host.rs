@@ -74,8 +74,6 @@ pub(super) struct SimHost {
     pub(super) outbox: Outbox,
     /// Set in worlds that charge time.
     pub(super) pool: OnceLock<Pool>,
-    /// Each subscription that this server serves holds a reference.
-    pub(super) subscriptions: Arc<()>,
     poll_state: Mutex<PollState>,
 }
 
@@ -126,7 +124,6 @@ impl SimHost {
             tls: Mutex::default(),
             outbox: Outbox::default(),
             pool: OnceLock::new(),
-            subscriptions: Arc::default(),
             poll_state: Mutex::new(poll_state),
         }
     }
@@ -211,7 +208,7 @@ impl SimHost {
     }
 
     pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        self.remote_on(Class::Short, to, request, timeout).await
+        self.remote_on(self.own_class(), to, request, timeout).await
     }
 
     pub(super) async fn remote_on(
@@ -222,7 +219,7 @@ impl SimHost {
         timeout: Duration,
     ) -> Result<Bytes, Failed> {
         let response = match self.connect(to, class).await {
-            Ok(()) => self.exchange(to, request, timeout).await,
+            Ok(_used) => self.exchange(to, request, timeout).await,
             Err(failed) => Err(failed),
         };
         if matches!(response, Err(Failed::NotSent | Failed::Lost)) {

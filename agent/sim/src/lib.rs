@@ -31,6 +31,8 @@ mod federation;
 #[cfg(test)]
 mod health_tests;
 mod history;
+#[cfg(test)]
+mod home_tests;
 mod host;
 mod hub;
 mod invariant;

@@ -10,12 +10,11 @@ use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::admission;
 use lictor_api::cache::views;
-use lictor_api::port::{self, Endpoint};
+use lictor_api::port::{self, Endpoint, HeartbeatFormat};
 use lictor_api::rpc::{self, Answered, AskedCertificate, Failed, Submitted, wan};
 use lictor_api::state::admission::Class;
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 /// As `runtime/src/rpc/client.rs`.
 pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
@@ -222,11 +221,10 @@ impl World {
                     return self.respond(node, requester, Err(Failed::Refused(error.to_string())));
                 }
                 self.spawn(node, Origin::Own, async move |host| {
-                    let _counted = Arc::clone(&host.subscriptions);
                     let stream = pipes.accept(&host, client);
                     // A refusal ends the stream.
                     if admission::start(&*host, Class::Subscription, caller.name()).await.is_ok() {
-                        let status = |view: &_| caller.status(&*host, view);
+                        let status = |view: &_| caller.heartbeat(&*host, view, HeartbeatFormat::Home);
                         views::subscription(&*host, &token, views::Format::Deltas, status, stream).await;
                     }
                     TaskOutput::Nothing

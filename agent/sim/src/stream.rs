@@ -1,7 +1,7 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP
 //! is.
 
-use super::connection::Class;
+use super::connection::{Class, ConnectionUse};
 use super::cpu::MESSAGE;
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
@@ -48,7 +48,13 @@ pub(super) struct Pipes {
 impl Pipes {
     /// The server's end.
     pub(super) fn accept(self, host: &SimHost, client: IpAddr) -> StreamEnd {
-        StreamEnd { peer: client, outbox: Arc::clone(&host.outbox), outgoing: self.responses, incoming: self.requests }
+        StreamEnd {
+            peer: client,
+            outbox: Arc::clone(&host.outbox),
+            outgoing: self.responses,
+            incoming: self.requests,
+            _connection: None,
+        }
     }
 }
 
@@ -57,6 +63,7 @@ pub(super) struct StreamEnd {
     outbox: Outbox,
     outgoing: Pipe,
     incoming: Pipe,
+    _connection: ConnectionUse,
 }
 
 impl StreamEnd {
@@ -116,8 +123,10 @@ impl Subscriber for SimHost {
         let pipes = Pipes::default();
         let request = Request::Subscribe { token: token.to_owned(), pipes: pipes.clone() };
         let outbox = Arc::clone(&self.outbox);
-        let stream = StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses };
-        self.remote_on(Class::Subscription, server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        let _connection = self.connect(server, Class::Own).await?;
+        let stream =
+            StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses, _connection };
+        self.remote_on(Class::Own, server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
         Ok(Some(stream))
     }
 }

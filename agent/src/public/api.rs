@@ -63,14 +63,15 @@ pub mod forward {
     };
     pub use lictor_api::cache::rows::{fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen};
     pub use lictor_api::cache::views::next_follow_message as changes;
-    pub use lictor_api::compat::{alias_status as aliased, join, seen_by_agent, serve_forwarded};
+    pub use lictor_api::compat::{
+        alias_status as aliased, join, seen_by_agent, serve_forwarded, servers_differ as other_servers,
+    };
     pub use lictor_api::dispatch::write::action_response as acted;
     pub use lictor_api::dispatch::{is_route_authorized as admits, serve};
     pub use lictor_api::forward::{
         Decision as Next, Placement as Where, RetryState as Journey, confirmed_view as current,
         ensure_leader as still_leads, leadership_differs as other_leadership, outcome_unknown, place, place_read,
-        place_write, proposal_attempt as proposed, servers, servers_differ as other_servers,
-        unserved_response as given_up,
+        place_write, proposal_attempt as proposed, servers, unserved_response as given_up,
     };
     pub use lictor_api::host::{Attempt, Host, Operation};
     pub use lictor_api::port::enrol::{EnrolmentError as NotEnrolled, certificate, settings};

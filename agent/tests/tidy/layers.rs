@@ -37,14 +37,14 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
             &["effect"],
             &["archive"],
             &["view"],
-            &["conditions", "order", "report", "unserved", "upgrade"],
+            &["conditions", "members", "order", "report", "unserved", "upgrade"],
         ],
     ),
     (
         RUNTIME,
         &[
             &["lib"],
-            &["compat", "embedded", "foreground"],
+            &["compat", "embedded", "foreground", "light"],
             &["lifecycle"],
             &["assemble"],
             &["banner", "preflight", "reload"],

@@ -106,3 +106,37 @@ async fn a_large_service_arrives_over_a_slow_link() {
         async || dig::resolve(client.ip, WEB, RecordType::A).await.filter(|(code, _)| *code != ResponseCode::ServFail);
     assert_eq!(until("the service", resolve).await, (ResponseCode::NoError, vec!["10.0.0.1".to_owned()]));
 }
+
+/// The number of TCP connections from an agent's address to any server port.
+#[cfg(target_os = "linux")]
+fn server_connections(agent: &Agent) -> usize {
+    let source = format!("{:08X}:", u32::from_ne_bytes(agent.ip.octets()));
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let is_established = |line: &&str| {
+        let fields = Vec::from_iter(line.split_whitespace());
+        fields[1].starts_with(&source) && fields[2].ends_with(&format!(":{:04X}", 8300)) && fields[3] == "01"
+    };
+    table.lines().filter(is_established).count()
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_at_rest_has_one_connection_and_opens_another_for_a_large_view() {
+    let cluster = Cluster::new();
+    let servers = cluster.three().await;
+    let client = cluster.client(4);
+    cluster.up(&client).await;
+    let meta = json!({"padding": "x".repeat(500)});
+    for node in 0..100 {
+        let service = json!({"Service": "web", "Port": 80, "Meta": meta});
+        let body = json!({"Node": format!("n{node}"), "Address": "10.0.0.1", "Service": service});
+        cluster.put(&servers[0], "/v1/catalog/register", body.to_string()).await.unwrap();
+    }
+    until("one connection", async || (server_connections(&client) == 1).then_some(())).await;
+    let registered = cluster.put(&client, "/v1/agent/service/register", r#"{"Name": "db"}"#).await.unwrap();
+    assert_eq!(registered.0, 200);
+    until("db", async || dig::resolve(client.ip, "db.service.consul", RecordType::A).await?.1.pop()).await;
+    assert_eq!(server_connections(&client), 1, "its own write and a small view");
+    assert_eq!(dig::resolve(client.ip, WEB, RecordType::A).await.unwrap().1, ["10.0.0.1"]);
+    assert_eq!(server_connections(&client), 2);
+}

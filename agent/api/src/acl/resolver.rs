@@ -293,6 +293,13 @@ impl TokenResolver {
         (caller.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(caller)
     }
 
+    /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile.
+    pub(crate) fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant) {
+        if let Some((_, at)) = write(&self.cache).callers.get_mut(secret).filter(|(_, at)| *at >= unchanged_since) {
+            *at = confirmed.max(*at);
+        }
+    }
+
     /// Drops the cached tokens that have expired, and returns their secrets.
     pub(crate) fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
         let callers = &mut write(&self.cache).callers;

@@ -15,7 +15,9 @@ pub use submit::{Submitter, submit, submit_forwarded};
 
 use crate::acl::{self, Caller, Permissions, TokenError};
 use crate::call::{AgentAction, Read, Reply, Subject};
-use crate::forward::{RequestContext, confirmed_view, consul, forwarding_targets, place_write, servers};
+use crate::forward::{
+    RequestContext, confirmed_view, consul, forwarding_targets, place_write, servers, servers_from_home,
+};
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::acl::{MISSING_RULE, denied, token_error};
 use crate::http::answer;
@@ -100,7 +102,7 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
-    let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
+    let response = Box::pin(freshest_identity(host, servers_from_home(host), secret)).await;
     response.and_then(|(response, age)| resolver.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 

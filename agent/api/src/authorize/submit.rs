@@ -4,8 +4,8 @@ use super::{Filtered, Grant, execute, identify_locally};
 use crate::acl::{self, Permissions};
 use crate::call::Consistency;
 use crate::forward::{
-    CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write, try_each,
-    with_retries,
+    CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write,
+    servers_for_own_write, try_each, with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::rpc::{Failed, Submission, Submitted};
@@ -36,7 +36,11 @@ pub async fn submit<H: Host>(
     let until = host.now() + CALL_TIMEOUT;
     let has_failed = AtomicBool::new(false);
     let attempt = async || {
-        let attempt = submit_once(host, &command, submitter, 0, until).await;
+        let attempt = if host.facts().config.server {
+            submit_once(host, &command, submitter, 0, until).await
+        } else {
+            forward(host, servers_for_own_write(host).await, &command, submitter, 0, until).await
+        };
         if !matches!(attempt, Attempt::Done(_)) && !has_failed.swap(true, Ordering::Relaxed) {
             on_retry();
         }
@@ -81,11 +85,21 @@ async fn submit_once<H: Host>(
     hops: u8,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
-    let servers = match forwarding_targets(host, place_write(&host.view()), hops) {
-        Ok(Some(servers)) => servers,
-        Ok(None) => return execute_here(host, command, submitter, deadline).await,
-        Err(reason) => return Attempt::Unserved(reason),
-    };
+    match forwarding_targets(host, place_write(&host.view()), hops) {
+        Ok(Some(servers)) => forward(host, servers, command, submitter, hops, deadline).await,
+        Ok(None) => execute_here(host, command, submitter, deadline).await,
+        Err(reason) => Attempt::Unserved(reason),
+    }
+}
+
+async fn forward<H: Host>(
+    host: &H,
+    servers: Vec<SocketAddr>,
+    command: &Command,
+    submitter: Submitter<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
     let token = match submitter {
         Submitter::Leader => String::new(),
         Submitter::Token(token) => token.to_owned(),

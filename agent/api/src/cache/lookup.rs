@@ -3,7 +3,7 @@
 use super::missing::{self, Admission, MISSING_TTL};
 use super::rows::PART_TIMEOUT;
 use crate::authorize;
-use crate::forward::servers_from_subscription;
+use crate::forward::servers_from_home;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, LEGACY_VIEW, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
@@ -169,7 +169,7 @@ impl ClientCache {
         let own_write = self.lock().recent_write(host.now()).is_some();
         let may_subscribe = !max_age.is_zero() && self.lock().fetches.was_lost(scope);
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
-        for server in servers_from_subscription(host) {
+        for server in servers_from_home(host) {
             let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let response = request_view(host, server, request).await;

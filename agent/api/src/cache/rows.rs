@@ -2,7 +2,7 @@
 
 use crate::acl::{Permissions, TokenError};
 use crate::authorize::{self, Filtered};
-use crate::forward::{confirmed_view, follows_log, named_delay, retry_delay, servers_from_subscription};
+use crate::forward::{confirmed_view, follows_log, named_delay, retry_delay, servers_from_home};
 use crate::host::Host;
 use crate::rpc::AskedPart;
 use lictor_base::backoff::Backoff;
@@ -56,7 +56,7 @@ pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
 
 /// Requests rows from the servers. `Some(None)`: they still have the known fingerprint.
 async fn request_from_servers<H: Host>(host: &H, request: &AskedPart) -> Option<Option<Store>> {
-    for server in servers_from_subscription(host).into_iter().take(SERVERS_MAX) {
+    for server in servers_from_home(host).into_iter().take(SERVERS_MAX) {
         if let Ok(rows) = host.fetch(server, request, PART_TIMEOUT).await {
             return Some(rows);
         }

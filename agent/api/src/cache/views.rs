@@ -6,23 +6,27 @@ use crate::authorize;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
 use crate::forward::consul::await_token;
 use crate::forward::recent_view;
-use crate::host::{ClusterMember, Host, large_size};
+use crate::host::{ClusterMember, Host, large_size, unless};
 use crate::hub::{Found, Unheard};
 use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{self, AskedToFollow, News, Told, write_news};
+use crate::state::signal::Signal;
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use lictor_base::sync::lock;
 use lictor_catalog::{Index, Scope};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// How long a watch waits before it is evaluated again. With ACLs it is their TTL, so that changed policies apply.
+/// How long a watch waits at least before it is evaluated again. With ACLs and without heartbeats it is their TTL, so
+/// that changed policies apply.
 const REEVALUATE: Duration = Duration::from_secs(600);
 /// The lower bound of that time, as the TTL may be 0.
 const REEVALUATE_MIN: Duration = Duration::from_secs(1);
@@ -47,10 +51,15 @@ impl Response {
     }
 
     fn encode<H: ClusterMember>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
-        let (content, rows, token_expires_ms) = match authorize::identify_locally(host, &self.view, token) {
-            Ok(caller) => (self.content, self.rows, caller.expires_ms),
-            Err(_) => (Content::UnknownToken, Bytes::new(), None),
-        };
+        let (content, rows, token_expires_ms) =
+            match (authorize::identify_locally(host, &self.view, token), self.content) {
+                (Ok(caller), content) => (content, self.rows, caller.expires_ms),
+                (Err(_), Content::Home(mut status)) => {
+                    status.is_token_known = false;
+                    (Content::Home(status), Bytes::new(), None)
+                }
+                (Err(_), _) => (Content::UnknownToken, Bytes::new(), None),
+            };
         rpc::encode_with_rows(
             &Update { request, stamp: stamp(host, &self.view, age), token_expires_ms, content },
             &rows,
@@ -64,7 +73,7 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
     if scope.estimate_size(&view.store) >= large_size(host) {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
-        let response = next_change(host, &watch, &token, format).await;
+        let response = next_change(host, &watch, &token, format, None).await;
         // Agents depend on fetches when there is no room for their watches.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
             return Ok(response.encode(host, &token, sent, age));
@@ -102,7 +111,16 @@ pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Re
     view.caught_up.then_some(Registration { stamp, node }).ok_or(Unserved::NotCaughtUp)
 }
 
-/// Serves [`rpc::views::SUBSCRIBE`], until the stream fails or this server cannot serve it. `heartbeat` gives the
+/// What the watches of one subscription share with its heartbeats.
+#[derive(Default)]
+struct Watches {
+    /// One has begun to wait since the last heartbeat, and the hub may not have evaluated it yet.
+    has_new_waiter: AtomicBool,
+    /// Replaced when a heartbeat finds that the ACLs have changed.
+    acl_change: Mutex<Signal>,
+}
+
+/// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` gives the
 /// content for one.
 pub async fn subscription<H: ClusterMember>(
     host: &H,
@@ -111,10 +129,10 @@ pub async fn subscription<H: ClusterMember>(
     heartbeat: impl Fn(&View) -> Content,
     mut stream: impl Duplex<Bytes, Request>,
 ) {
+    let shared = &Watches::default();
+    let mut acl_index = host.view().store.acl().index();
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
-    // The index for which the last heartbeat has waited at the hub's barrier. A new watch resets it.
-    let mut settled = None;
     while pending.len().max(watches.len()) <= WATCHES_MAX {
         let event = match select(pending.next(), pin!(stream.receive())).await {
             Either::Left((Some(response), _)) => Either::Left(response),
@@ -127,7 +145,6 @@ pub async fn subscription<H: ClusterMember>(
                 let (handle, registration) = AbortHandle::new_pair();
                 let response = match request {
                     Request::Watch { sent, view, min_index } => {
-                        settled = None;
                         if let Some(replaced) = watches.insert(view.scope.clone(), handle) {
                             replaced.abort();
                         }
@@ -135,14 +152,17 @@ pub async fn subscription<H: ClusterMember>(
                             if !host.reach(min_index, host.now() + REEVALUATE).await {
                                 return None;
                             }
-                            Some((sent, next_change(host, &view, token, format).await?))
+                            Some((sent, next_change(host, &view, token, format, Some(shared)).await?))
                         })
                     }
                     Request::Heartbeat { sent } => {
                         let view = host.view();
-                        // A subscriber has one heartbeat in flight, so the last one's wait is over.
-                        let is_settled = settled.replace(view.applied) == Some(view.applied);
-                        Either::Right(async move { Some((sent, confirm(host, view, is_settled).await?)) })
+                        if std::mem::replace(&mut acl_index, view.store.acl().index()) != acl_index {
+                            *lock(&shared.acl_change) = Signal::default();
+                        }
+                        // Read now, so that the watches that the hub has woken by then run before this heartbeat.
+                        let is_settled = host.state().is_some_and(|state| state.has_hub_passed(view.applied));
+                        Either::Right(async move { Some((sent, confirm(host, view, is_settled, shared).await?)) })
                     }
                 };
                 pending.push(Abortable::new(response, registration));
@@ -167,13 +187,17 @@ pub async fn subscription<H: ClusterMember>(
 }
 
 /// The response to a heartbeat. `None`: this server cannot serve it.
-async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool) -> Option<Response> {
+async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: &Watches) -> Option<Response> {
     if !view.caught_up {
         return None;
     }
-    if !is_settled {
+    // A subscriber has one heartbeat in flight, so the last one's wait is over.
+    if watches.has_new_waiter.swap(false, Ordering::Relaxed) || !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;
+        if let Some(state) = host.state() {
+            state.note_hub_passed(view.applied);
+        }
     }
     Some(Response::without_rows(view, Content::Unchanged))
 }
@@ -214,26 +238,47 @@ impl Format {
 }
 
 /// Waits until a view differs from what the client has. `None`: this server cannot serve it.
-async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, format: Format) -> Option<Response> {
+async fn next_change<H: Host>(
+    host: &H,
+    watch: &AskedToFollow,
+    token: &str,
+    format: Format,
+    subscription: Option<&Watches>,
+) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
     let acl = host.speakers().config();
-    let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
-    let mut view = Some(host.view()).filter(|view| view.caught_up)?;
-    loop {
-        let Ok(permissions) = authorize::permissions_for_scope(host, &view, scope, token) else {
-            return Some(Response::without_rows(view, Content::Denied(scope.clone())));
+    let timeout = match subscription {
+        // Watches that began together must not all end together.
+        Some(_) => REEVALUATE + host.rng().span(REEVALUATE),
+        None if acl.enabled => acl.ttl.max(REEVALUATE_MIN),
+        None => REEVALUATE,
+    };
+    let current_permissions = || authorize::permissions_for_scope(host, &host.view(), scope, token);
+    while host.view().caught_up {
+        let Ok(permissions) = current_permissions() else {
+            return Some(Response::without_rows(host.view(), Content::Denied(scope.clone())));
         };
-        // A waiting watch must not keep an old catalog in memory.
-        drop(view);
-        let found =
-            match wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout).await {
-                Ok(found) => found,
-                Err(Unheard::Full(_)) => {
-                    return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+        let permissions_change = async {
+            let Some(watches) = subscription else { return std::future::pending().await };
+            watches.has_new_waiter.store(true, Ordering::Relaxed);
+            loop {
+                let acl_change = lock(&watches.acl_change).listener();
+                acl_change.await;
+                if current_permissions().as_ref() != Ok(&permissions) {
+                    return;
                 }
-                Err(_) => return None,
-            };
-        view = found.view;
+            }
+        };
+        let found = wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout);
+        let found = match unless(permissions_change, found).await {
+            Some(Ok(found)) => found,
+            Some(Err(Unheard::Full(_))) => {
+                return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+            }
+            Some(Err(_)) => return None,
+            None => continue,
+        };
+        let view = found.view;
         let version = found.index.0;
         // The permissions may have changed during the wait.
         if known.is_none_or(|(known, _)| known != version)
@@ -243,6 +288,7 @@ async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, form
             return Some(Response { view, content, rows });
         }
     }
+    None
 }
 
 async fn wait<H: Host>(
@@ -265,7 +311,7 @@ async fn wait<H: Host>(
 /// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
 /// `None`: this server cannot serve it.
 pub async fn next_follow_message<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows).await?;
+    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows, None).await?;
     let update = match content {
         Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
         _ if authorize::identify_locally(host, &view, token).is_err() => News::Unknown,

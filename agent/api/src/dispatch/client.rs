@@ -1,7 +1,7 @@
 //! Forwards a client agent's request, and decides whether to trust the response of a server that has lost its leader.
 
 use crate::call::Reply;
-use crate::forward::{RequestContext, Wait, forward_to, servers, servers_from_leader, try_each};
+use crate::forward::{RequestContext, Wait, forward_to, servers, servers_from_home, servers_from_leader, try_each};
 use crate::host::{Attempt, Host};
 use crate::http::acl::token_error;
 use crate::http::meta::{CUT_OFF_AGE, LAST_CONTACT, ResponseMeta};
@@ -9,6 +9,7 @@ use crate::http::route::Permission;
 use crate::http::wan::is_datacenter_unreachable;
 use crate::rpc::Failed;
 use crate::{authorize, wan};
+use lictor_base::backoff::stretch;
 use lictor_base::sync::lock;
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
@@ -77,7 +78,12 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
     // agent would take much longer to notice a silent leader.
     let any_server =
         request.call.params.has("stale") || request.call.params.has("max_stale") || Wait::of(host, request).is_some();
-    let local = || if any_server { servers(host) } else { servers_from_leader(host) };
+    let local = || match any_server {
+        false => servers_from_leader(host),
+        // Many agents spread the load by themselves, and each then needs fewer connections.
+        true if stretch(host.local().members.len()) > 1 => servers_from_home(host),
+        true => servers(host),
+    };
     let result =
         try_each(host, wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), send)
             .await;

@@ -40,9 +40,10 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
 /// The instances on a node whose service is below its minimum; `None` if this server may be behind, or lacks the node.
 pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<ServiceId>> {
     let view = Some(host.view()).filter(|view| view.caught_up && !view.is_outdated(host.now()))?;
-    let Some(node) = node.filter(|node| view.store.node(node).is_some()) else {
-        return (!view.store.has_health_settings()).then(Vec::new);
-    };
+    if !view.store.has_health_settings() {
+        return Some(Vec::new());
+    }
+    let node = node.filter(|node| view.store.node(node).is_some())?;
     Some(
         view.store
             .services_of(node)

@@ -6,9 +6,8 @@ use crate::host::{Attempt, Host, Operation, unless};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
 use crate::state::State;
 use lictor_core::unserved::Unserved;
-use lictor_core::view::{LocalView, View};
+use lictor_core::view::View;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 /// The live servers of this datacenter, in random order. Those that have lately served nothing come last.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
@@ -30,11 +29,6 @@ pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<
     let mut servers = servers(host);
     servers.sort_by_key(|server| Some(*server) != first);
     servers
-}
-
-/// As [`servers`], with that of the subscription first: heartbeats show that it responds.
-pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
-    servers_from(host, host.state().and_then(|state| state.cache().subscribed_server()))
 }
 
 /// As [`servers`], with the presumed leader first.
@@ -165,10 +159,4 @@ pub fn leadership_differs(old: &View, new: &View) -> bool {
     let leadership =
         |view: &View| (view.leader.as_ref().map(|leader| leader.rpc), view.leading, view.epoch, view.caught_up);
     leadership(old) != leadership(new)
-}
-
-/// Whether the live servers differ between two views.
-pub fn servers_differ(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
-    let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
-    !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)
 }

@@ -60,6 +60,8 @@ use std::time::Duration;
 
 /// Maximum number of waiting reads at one agent; more are refused.
 pub const WAITERS_MAX: usize = 100_000;
+/// Maximum number of watches of client agents, which count separately.
+const SUBSCRIPTIONS_MAX: usize = 250_000;
 /// Interval at which waiters are woken while the view is outdated.
 pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
 /// Interval at which the state of large results that are no longer watched is freed.
@@ -149,6 +151,8 @@ pub struct Hub {
     names: HashMap<Key, u64>,
     keys: BTreeMap<u64, Key>,
     waiters: HashMap<WaitId, (u64, Index, Instant)>,
+    /// How many of them are watches of client agents.
+    subscriptions: usize,
     deadlines: BTreeSet<(Instant, WaitId)>,
     next_name: u64,
     /// The earliest time at which an outdated view wakes the waiters again.
@@ -188,6 +192,7 @@ impl Hub {
             names: HashMap::new(),
             keys: BTreeMap::new(),
             waiters: HashMap::new(),
+            subscriptions: 0,
             deadlines: BTreeSet::new(),
             next_name: 0,
             next_release: Instant::default(),
@@ -206,8 +211,12 @@ impl Hub {
         if waiter.subject == Subject::Barrier {
             return self.add_barrier(waiter.id, answers);
         }
-        // Agents that follow parts of the catalog must leave room for clients.
-        if self.waiters.len() >= if waiter.subject.is_subscription() { WAITERS_MAX / 2 } else { WAITERS_MAX } {
+        let is_subscription = waiter.subject.is_subscription();
+        let is_full = match is_subscription {
+            true => self.subscriptions >= SUBSCRIPTIONS_MAX,
+            false => self.waiters.len() - self.subscriptions >= WAITERS_MAX,
+        };
+        if is_full {
             return Err(Full);
         }
         let key = (waiter.subject, waiter.encoding, waiter.may);
@@ -227,6 +236,7 @@ impl Hub {
         let group = self.groups.get_mut(&key);
         let sleeps = group.is_some_and(|group| group.join(&key, waiter.id, waiter.min_index, &self.view.store));
         self.waiters.insert(waiter.id, (name, waiter.min_index, waiter.deadline));
+        self.subscriptions += usize::from(is_subscription);
         self.deadlines.insert((waiter.deadline, waiter.id));
         if !sleeps {
             self.wake(name, answers);
@@ -282,7 +292,7 @@ impl Hub {
         self.now = now;
         let due: Vec<WaitId> = self.deadlines.range(..=(now, WaitId::MAX)).map(|&(_, id)| id).collect();
         self.answer_all(due, answers);
-        // This needs no deadline: a server publishes a view ten times a second.
+        // This needs no deadline: an outdated server passes a view on ten times a second.
         if now >= self.next_release && self.view.is_outdated(now) {
             self.next_release = now + RELEASE_INTERVAL;
             self.release(|subject| matches!(subject, Subject::Catalog(_)), answers);
@@ -419,7 +429,9 @@ impl Hub {
     fn remove(&mut self, id: WaitId) -> bool {
         let Some((name, min_index, deadline)) = self.waiters.remove(&id) else { return false };
         self.deadlines.remove(&(deadline, id));
-        if let Some(group) = self.keys.get(&name).and_then(|key| self.groups.get_mut(key)) {
+        let key = self.keys.get(&name);
+        self.subscriptions -= usize::from(key.is_some_and(|(subject, ..)| subject.is_subscription()));
+        if let Some(group) = key.and_then(|key| self.groups.get_mut(key)) {
             group.members.remove(&(min_index, id));
             group.expired.remove(&id);
             group.progress.forget(id);

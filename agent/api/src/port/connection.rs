@@ -5,10 +5,12 @@ use crate::acl::Permissions;
 use crate::authorize::{self, Filtered};
 use crate::ca::identity::AgentIdentity;
 use crate::cache::rows;
+use crate::dispatch::monitors;
+use crate::forward::status;
 use crate::host::{ClusterMember, Host};
-use crate::rpc::views::Content;
+use crate::rpc::views::{Content, HomeStatus};
 use crate::rpc::wan::Greeting;
-use crate::rpc::{AskedPart, Hello};
+use crate::rpc::{AskedPart, BEAT, Hello};
 use lictor_base::sync::lock;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
@@ -20,6 +22,18 @@ use std::time::Duration;
 
 /// Minimum time between two contacts that are recorded for a connection.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval of heartbeats grows with the cluster from [`BEAT`] on. At its maximum, cached views do not yet count as
+/// stale, and the brake on mass failures tolerates one lost heartbeat.
+const HEARTBEAT_PER_MEMBER: Duration = Duration::from_millis(60);
+const HEARTBEAT_MAX: Duration = Duration::from_secs(4);
+
+/// What the response to a heartbeat contains, oldest format first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeartbeatFormat {
+    Empty,
+    Registration,
+    Home,
+}
 
 /// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,12 +170,27 @@ impl PeerConnection {
     }
 
     /// The response to the peer's heartbeat.
-    pub fn status<H: Host>(&self, host: &H, view: &View) -> Content {
+    pub fn heartbeat<H: Host>(&self, host: &H, view: &View, format: HeartbeatFormat) -> Content {
         self.note_contact(host);
-        let node = self.node(&view.store).and_then(|name| view.store.node(name));
-        Content::Status {
-            node: node.map(|node| node.create_index),
-            leader: view.leader.as_ref().map(|leader| leader.rpc),
+        let name = self.node(&view.store);
+        let node = name.and_then(|name| view.store.node(name)).map(|node| node.create_index);
+        let leader = view.leader.as_ref().map(|leader| leader.rpc);
+        match format {
+            HeartbeatFormat::Empty => Content::Unchanged,
+            HeartbeatFormat::Registration => Content::Status { node, leader },
+            HeartbeatFormat::Home => {
+                let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+                let interval = (HEARTBEAT_PER_MEMBER * members).clamp(BEAT, HEARTBEAT_MAX);
+                Content::Home(Box::new(HomeStatus {
+                    node,
+                    leader,
+                    interval_ms: interval.as_millis() as u32,
+                    server: status::of(host, name),
+                    protected: monitors::protected(host, name),
+                    acl_index: view.store.acl().index(),
+                    is_token_known: true,
+                }))
+            }
         }
     }
 

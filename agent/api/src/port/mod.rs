@@ -9,7 +9,7 @@ pub mod restore;
 mod submission;
 mod wan;
 
-pub use connection::{Peer, PeerConnection};
+pub use connection::{HeartbeatFormat, Peer, PeerConnection};
 
 use crate::acl::TokenError;
 use crate::admission;
@@ -19,7 +19,7 @@ use crate::forward::{confirmed_view, promptness, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
-use crate::rpc::views::{IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
+use crate::rpc::views::{HOME_SUBSCRIBE, IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
@@ -55,7 +55,7 @@ pub enum Endpoint {
     /// The subscription of earlier releases.
     Follow,
     /// The subscription of a client cache.
-    Subscribe(Format),
+    Subscribe(Format, HeartbeatFormat),
     /// A backup. With `token`, the request carries one.
     Save {
         token: bool,
@@ -136,8 +136,9 @@ impl Endpoint {
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
             "/follow" => Self::Follow,
-            SUBSCRIBE => Self::Subscribe(Format::Deltas),
-            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
+            HOME_SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Home),
+            SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Registration),
+            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas, HeartbeatFormat::Empty),
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
             remote::HELLO => Self::RemoteHello,
@@ -177,6 +178,11 @@ impl Unary {
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
             Self::Contacts | Self::Promptness => None,
         }
+    }
+
+    /// Whether an agent's connection to its home server carries it, and it is safe to repeat on another.
+    pub const fn may_move(self) -> bool {
+        matches!(self, Self::Identify { .. } | Self::Part(_) | Self::View(_) | Self::Protected)
     }
 
     /// The response to a request that this server has no room for.
@@ -259,7 +265,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow
-        | Endpoint::Subscribe(_)
+        | Endpoint::Subscribe(..)
         | Endpoint::Save { .. } => {
             connection.check_cluster(host)?;
             connection.check_revocation(host)?;
@@ -267,7 +273,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
-    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(_))
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(..))
         && connection.subscribed.swap(true, Ordering::Relaxed)
     {
         return Err(Unserved::Busy.into());

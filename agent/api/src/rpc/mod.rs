@@ -19,6 +19,7 @@
 //! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
 //! | `/view/2` | as `/view` | the same, with digests and virtual addresses |
 //! | `/subscribe/4` | as `/subscribe/2` | the same, with digests and virtual addresses; heartbeats also name the leader and the caller's registration |
+//! | `/subscribe/5` | as `/subscribe/2` | as `/subscribe/4`, with a `HomeStatus` for each heartbeat; a large response to another request on this connection is replaced by 413 |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
@@ -100,6 +101,8 @@ const FIRST_PATHS: usize = 8;
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of one forwarded call or answer in bytes.
 pub const CALL_MAX: usize = 256 << 20;
+/// Maximum size of a request or a response beside a subscription, whose heartbeats it would delay on a slow link.
+pub const SHARED_BODY_MAX: usize = 32 << 10;
 /// Returns the body of the request.
 pub const ECHO: &str = "/echo";
 /// The optional header of `/hello` that names the cluster of a client agent.
@@ -112,6 +115,11 @@ pub const LEADER: &str = "x-lictor-leader";
 pub const RETRY_AFTER: &str = "x-lictor-retry-after";
 /// Maximum number of times that a call may be forwarded inside a datacenter.
 pub const HOPS_MAX: u8 = 2;
+
+/// Whether a request may share a connection with a subscription. These others can be large, and are not sent twice.
+pub fn is_shared(path: &str) -> bool {
+    ![monitor::MONITOR, wan::RELAY_PART, wan::RELAY_PART_WITH_AGE, wan::RELAY_SAVE].contains(&path)
+}
 
 /// The agent that opens a connection, and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -331,7 +339,7 @@ pub enum News {
     Unknown,
 }
 
-/// How often an agent hears from the server that it follows.
+/// How often an agent hears from the server that it follows, unless that server sets another interval.
 pub const BEAT: Duration = Duration::from_secs(2);
 
 /// News, and the rows that belong to it.

@@ -3,7 +3,9 @@
 //! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age
 //! from then, so a response that was delayed on the way never looks fresher than it is.
 
+use super::status::ServerStatus;
 use super::{AskedToFollow, Failed};
+use lictor_catalog::model::ServiceId;
 use lictor_catalog::{Index, Scope};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -12,14 +14,16 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const VIEW: &str = "/view/2";
+/// Heartbeats return a [`HomeStatus`], and the connection also carries the agent's small requests.
+pub const HOME_SUBSCRIBE: &str = "/subscribe/5";
 pub const SUBSCRIBE: &str = "/subscribe/4";
 /// The same messages, with fingerprints in place of digests, and without virtual addresses.
 pub const LEGACY_VIEW: &str = "/view";
 pub const LEGACY_SUBSCRIBE: &str = "/subscribe/2";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 7] =
-    [VIEW, SUBSCRIBE, LEGACY_VIEW, LEGACY_SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
+pub(super) const PATHS: [&str; 8] =
+    [VIEW, HOME_SUBSCRIBE, SUBSCRIBE, LEGACY_VIEW, LEGACY_SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +95,24 @@ pub enum Content {
     Delta { scope: Scope, version: u64, nodes: Vec<Arc<str>> },
     /// As [`Self::Unchanged`], with what a request for the [`Registration`] would bring.
     Status { node: Option<Index>, leader: Option<SocketAddr> },
+    /// As [`Self::Unchanged`], with all that an agent at rest needs to know. Also sent if its token does not exist.
+    Home(Box<HomeStatus>),
+}
+
+/// What a home server tells an agent with each heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeStatus {
+    /// As in [`Registration`].
+    pub(crate) node: Option<Index>,
+    pub(crate) leader: Option<SocketAddr>,
+    /// The time until the agent's next heartbeat.
+    pub(crate) interval_ms: u32,
+    pub(crate) server: ServerStatus,
+    /// The node's instances whose service is below its minimum; `None` if the server cannot tell.
+    pub(crate) protected: Option<Vec<ServiceId>>,
+    /// The index of the last change of any token, policy or role.
+    pub(crate) acl_index: Index,
+    pub(crate) is_token_known: bool,
 }
 
 /// Identifies the catalog and the node row that an agent has synced to. When it changes, the agent's rows may be gone.

@@ -7,6 +7,7 @@ pub mod cache;
 mod contacts;
 mod date;
 pub mod federation;
+pub(crate) mod home;
 pub(crate) mod leaves;
 pub mod monitoring;
 mod sent_rows;
@@ -23,12 +24,13 @@ use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
 use lictor_base::time::Instant;
+use lictor_catalog::Index;
 use lictor_config::Options;
 use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The state of one agent's request path, in the runtime and in the simulator.
 #[derive(Debug)]
@@ -39,6 +41,9 @@ pub struct State {
     bridge: Option<bridge::BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
+    pub(crate) home: home::Home,
+    /// The latest applied index for which the hub is known to have woken all waiters.
+    hub_index: AtomicU64,
     /// When this server last gave leadership up for lack of CPU time.
     pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
@@ -73,6 +78,8 @@ impl State {
             is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
+            home: home::Home::default(),
+            hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
@@ -93,6 +100,15 @@ impl State {
     #[must_use]
     pub fn with_bridge(self, transport: impl bridge::Transport + 'static) -> Self {
         Self { bridge: Some(bridge::BridgeState::new(Box::new(transport))), ..self }
+    }
+
+    pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {
+        // A recovery may lower the index.
+        self.hub_index.load(Ordering::Acquire) == applied.0
+    }
+
+    pub(crate) fn note_hub_passed(&self, applied: Index) {
+        self.hub_index.store(applied.0, Ordering::Release);
     }
 
     pub const fn bridge(&self) -> Option<&bridge::BridgeState> {

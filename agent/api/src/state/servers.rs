@@ -40,6 +40,8 @@ struct State {
     /// Servers that respond although gossip lists them as failed.
     reachable: Vec<SocketAddr>,
     leader: Option<SocketAddr>,
+    /// The server that has responded last, and when.
+    last_response: Option<(SocketAddr, Instant)>,
     /// When the leader was first chosen for a request after its last response.
     silent_since: Option<Instant>,
     /// A presumed leader that did not respond, and when.
@@ -102,6 +104,7 @@ impl KnownServers {
             Some(_) => state.unhelpful.remove(&server),
             None => state.unhelpful.insert(server, now),
         };
+        state.last_response = Some((server, now));
         state.failed.take_if(|(failed, _)| *failed == server);
         if state.leader == Some(server) || leader.is_some_and(|leader| Some(leader) != state.leader) {
             state.silent_since = None;
@@ -110,6 +113,15 @@ impl KnownServers {
         if leader.is_some() || state.leader == Some(server) {
             state.leader = leader;
         }
+    }
+
+    pub(crate) fn has_responded_since(&self, server: SocketAddr, since: Instant) -> bool {
+        self.lock().last_response.is_some_and(|(last, at)| last == server && at >= since)
+    }
+
+    /// Whether the last connection to this server has failed.
+    pub(crate) fn is_unreachable(&self, server: SocketAddr) -> bool {
+        self.lock().unreachable.contains_key(&server)
     }
 
     /// Notes that a server has returned a request without serving it.

@@ -4,6 +4,9 @@
 //! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so
 //! that a restore or a restart needs no special case.
 
+mod schedule;
+
+use self::schedule::Schedule;
 use super::announcement::Announcement;
 use super::{LOG, date};
 use crate::acl::TokenError;
@@ -38,7 +41,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 /// Servers without a problem are examined once in this many intervals.
 const HEALTHY_INTERVALS: u32 = 5;
-/// A client agent that has no problem and reaches a leader waits longer in a larger cluster.
+/// Without heartbeats, a client agent that has no problem and reaches a leader waits longer in a larger cluster.
 const QUIET_PER_MEMBER: Duration = Duration::from_millis(500);
 const QUIET_MAX: Duration = Duration::from_secs(60);
 /// All client agents may find the same problem. Beyond a small cluster, their writes and their repeated examinations
@@ -47,6 +50,8 @@ const SPREAD_PER_MEMBER: Duration = Duration::from_millis(20);
 const SPREAD_MAX: Duration = Duration::from_secs(60);
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
+/// How long a follower may take to apply a write.
+const APPLY_DELAY: Duration = Duration::from_secs(1);
 const SERVERS_MAX: usize = 7;
 /// More would not fit into a condition.
 const SYNCS_MAX: usize = 32;
@@ -243,6 +248,9 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut had_problem = false;
     let mut next_handover = host.now();
     let mut quiet_until = host.now();
+    let mut schedule = Schedule::default();
+    let mut last_write = None;
+    let mut is_skewed = false;
     loop {
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
         if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
@@ -250,13 +258,25 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         }
         // A passing problem must be looked at again before it counts as a condition.
         let mut has_lasting_problem = false;
-        if intervals_left == 0 && host.now() >= quiet_until {
+        if let Some(heartbeat) = schedule.sufficient_heartbeat(host) {
+            // An earlier heartbeat may not show the last write yet.
+            if last_write.is_none_or(|written| heartbeat.requested > written + APPLY_DELAY) {
+                stored = heartbeat.status.and_then(|status| status.server.conditions);
+            }
+            if intervals_left == 0 && !is_skewed {
+                crate::cache::reads::remove_expired(host);
+                intervals_left = HEALTHY_INTERVALS;
+            }
+            quiet_until = host.now();
+        } else if intervals_left == 0 && host.now() >= quiet_until {
             let (found, digest) = examine_servers(host).await;
-            let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            let has_problem = found.iter().any(|one| one.kind() != Some(ConditionKind::ClockSkew));
+            schedule.record(host, has_problem);
             if is_skewed && host.now() >= next_handover && date::hand_over_if_wrong(host).await {
                 next_handover = host.now() + HANDOVER_INTERVAL;
             }
-            let is_settled = digest.is_some() && found.iter().all(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            let is_settled = digest.is_some() && !has_problem;
             if is_settled && !is_skewed {
                 crate::cache::reads::remove_expired(host);
             }
@@ -270,6 +290,9 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         }
         if let Some(digest) = stored {
             stored = report(host, conditions, digest).await;
+            if stored != Some(digest) {
+                last_write = Some(host.now());
+            }
         }
         if has_lasting_problem {
             spread(host).await;

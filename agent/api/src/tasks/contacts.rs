@@ -1,16 +1,13 @@
 //! The evidence for the brake on mass failures: the leader collects when the agents that it doubts have last talked to
-//! any server, and an agent that has lost gossip talks often enough.
+//! any server.
 
 use crate::call::AgentAction;
-use crate::forward;
-use crate::host::{Host, sleep};
+use crate::host::Host;
+use crate::rpc;
 use crate::rpc::leader::CONTACTS;
-use crate::rpc::{self, ECHO};
 use crate::state::State;
-use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_base::time::Instant;
-use lictor_catalog::model::ConditionKind;
 use lictor_core::effect::Answer;
 use std::time::Duration;
 use uuid::Uuid;
@@ -21,18 +18,8 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often old contacts are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How often an agent without gossip talks to a server.
-const CONTACT_INTERVAL: Duration = Duration::from_secs(4);
-/// Up to this many members, the polls for the agent's registration are as frequent.
-const POLLED_MEMBERS_MAX: usize = 2000;
-/// The local health score from which most of an agent's probes fail.
-const ISOLATED_SCORE: u32 = 4;
 
 pub async fn run<H: Host>(host: &H, state: &State) {
-    if host.facts().config.server { collect(host, state).await } else { keep_in_contact(host, state).await }
-}
-
-async fn collect<H: Host>(host: &H, state: &State) {
     let is_enabled = state.options().mass_failure_brake();
     let mut doubted = Vec::new();
     let mut next_sweep = host.now();
@@ -80,23 +67,4 @@ async fn last_contacts<H: Host>(host: &H, state: &State, nodes: &[Uuid]) -> Vec<
         ages.extend(rpc::decode::<Vec<(Uuid, Duration)>>(&response).into_iter().flatten());
     }
     ages.into_iter().map(|(node, age)| (node, start - age)).collect()
-}
-
-async fn keep_in_contact<H: Host>(host: &H, state: &State) {
-    loop {
-        sleep(host, host.now().until_tick(CONTACT_INTERVAL)).await;
-        let is_quiet = host.local().members.len() > POLLED_MEMBERS_MAX && state.cache().lock().server.is_none();
-        if is_quiet
-            && lacks_gossip(host, state)
-            && let Some(&server) = forward::servers(host).first()
-        {
-            let _ = host.request(server, ECHO, Bytes::new(), TIMEOUT).await;
-        }
-    }
-}
-
-fn lacks_gossip<H: Host>(host: &H, state: &State) -> bool {
-    host.local().health_score >= ISOLATED_SCORE
-        || state.servers().uses_failed()
-        || state.conditions().active(host.now()).iter().any(|active| active.kind == ConditionKind::Unreachable)
 }

@@ -42,7 +42,7 @@ pub enum Task {
     Conditions,
     /// Notices when the certificates of services are outdated.
     RootsWatch,
-    /// Updates and persists the client cache.
+    /// Stays subscribed to the home server, and updates and persists the client cache.
     Cache,
     /// Trusts the current roots on the server port.
     Trust,
@@ -105,7 +105,7 @@ impl Task {
             (Self::Protection, true),
             (Self::Admission, true),
             (Self::Bridge, config.server),
-            (Self::Contacts, true),
+            (Self::Contacts, config.server),
             (Self::Starvation, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))

@@ -1,5 +1,6 @@
 //! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no
-//! server can tell. An agent without a critical service sends nothing.
+//! server can tell. The heartbeats of the home server bring the answer; without them, an agent with a critical service
+//! asks for it.
 
 use crate::dispatch::monitors;
 use crate::host::{Host, sleep};
@@ -51,7 +52,11 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
     if forward::follows_log(host) {
         return monitors::protected(host, Some(&host.facts().node_name));
     }
-    for server in forward::servers(host) {
+    let heartbeat = host.state().and_then(|state| state.home.heartbeat(host.now()));
+    if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status?.protected.clone()) {
+        return Some(protected);
+    }
+    for server in forward::servers_from_home(host) {
         let Ok(response) = host.request(server, PROTECTED, Bytes::new(), TIMEOUT).await else { continue };
         // With a server of an earlier release, no minimum applies.
         if let Ok(Some(protected)) = response.map_or(Ok(Some(Vec::new())), |response| rpc::decode(&response)) {

@@ -1,14 +1,15 @@
 //! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node.
 //!
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
-//! instead: from the heartbeats of the cache's subscription, or by polling while there are none.
+//! instead: from the heartbeats of the home server, or by polling while there are none.
 
 use super::dependencies::Dependencies;
 use crate::cache::views;
 use crate::call::AgentAction;
 use crate::host::{ClusterMember, Host, unless};
 use crate::rpc::views::{REGISTRATION, Registration};
-use crate::state::cache::{Heartbeat, Position, Relation};
+use crate::state::cache::{Position, Relation};
+use crate::state::home::Heartbeat;
 use crate::{forward, rpc};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -38,12 +39,11 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let mut node = None;
     let mut first_poll = None;
     let mut is_new = true;
-    let mut last_server = None;
     loop {
         let leadership = host.leadership();
-        let (requested, registration) = match heartbeat.filter(|one| is_alive(one.server)) {
-            Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
-            None => (host.now(), poll(host, &position, &mut last_server).await),
+        let (requested, registration) = match heartbeat.as_ref().filter(|one| is_alive(one.server)) {
+            Some(&Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
+            None => (host.now(), poll(host, &position).await),
         };
         state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
         if let Some(Registration { stamp, node: created }) = registration {
@@ -69,18 +69,14 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             }
         }
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        let interval =
-            INTERVAL.max(INTERVAL_PER_MEMBER * members) + heartbeat.map_or(Duration::ZERO, |_| HEARTBEAT_GRACE);
-        heartbeat = unless(host.pause(interval, leadership), state.cache().next_heartbeat()).await;
+        let next_heartbeat = heartbeat.map(|last| last.interval + HEARTBEAT_GRACE).unwrap_or_default();
+        let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members).max(next_heartbeat);
+        heartbeat = unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
     }
 }
 
 /// This node's registration, from a server that is in contact with a leader.
-async fn poll<H: ClusterMember>(
-    host: &H,
-    position: &Position,
-    last_server: &mut Option<SocketAddr>,
-) -> Option<Registration> {
+async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
     let set_reachable = |servers| host.state().map(|state| state.servers().set_reachable(servers));
     if forward::follows_log(host) {
         set_reachable(Vec::new());
@@ -88,10 +84,8 @@ async fn poll<H: ClusterMember>(
     }
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
-    // The last server comes first, because a request on an idle connection also costs a ping.
-    for server in forward::servers_from(host, *last_server).into_iter().filter(|server| !failed.contains(server)) {
+    for server in forward::servers_from_home(host).into_iter().filter(|server| !failed.contains(server)) {
         if let Some(registration) = request(host, server).await.filter(is_current) {
-            *last_server = Some(server);
             set_reachable(Vec::new());
             return Some(registration);
         }

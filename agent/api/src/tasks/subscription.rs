@@ -1,12 +1,16 @@
-//! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or falls behind.
+//! Keeps a client agent subscribed to its home server, and to another while that one has failed or falls behind. The
+//! subscription updates the client cache, and its heartbeats bring all else that an agent at rest needs to know.
 
+mod heartbeats;
+
+use self::heartbeats::HeartbeatReader;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Duplex, REGISTRATION, Registration, Request, Update};
 use crate::rpc::{self, BEAT, Failed};
-use crate::state::cache::{ClientCache, Heartbeat};
+use crate::state::cache::ClientCache;
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::future::{Either, join, select};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -15,8 +19,11 @@ use lictor_gossip::Lineage;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How long a subscription lasts at most, so that agents spread over servers that came later.
-const LIFETIME: Duration = Duration::from_secs(600);
+/// The delays between two attempts to return to the assigned server.
+const RETURN: Backoff = Backoff::new(Duration::from_secs(4), RETURN_MAX);
+const RETURN_MAX: Duration = Duration::from_secs(300);
+/// Lengthens them in a large cluster: a server that has returned gets about 70 agents a second.
+const RETURN_PER_MEMBER: Duration = Duration::from_millis(5);
 /// The delays between two searches for a better server, while this one has no leader.
 const SEARCH: Backoff = Backoff::new(BEAT, Duration::from_secs(5));
 /// How long another server may take to report its age.
@@ -50,6 +57,7 @@ pub trait Subscriber: Host {
 struct Connection<S> {
     server: SocketAddr,
     stream: S,
+    token: String,
     /// The agent's cluster when it chose this server.
     cluster: Option<Lineage>,
     /// The age of the server's state at the start.
@@ -69,9 +77,6 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     let mut better_server = None;
     loop {
-        while cache.lock().is_empty() {
-            cache.next_change().await;
-        }
         let leadership = host.leadership();
         let started = host.now();
         let token = cache.token(host);
@@ -81,10 +86,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
         cache.lock().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
         match connection {
             Ok(connection) => {
-                cache.lock().server = Some(connection.server);
-                // Whatever ends it, the remedy is another subscription.
-                better_server = receive_updates(host, cache, &token, connection).await.unwrap_or(None);
-                cache.lock().server = None;
+                better_server = stay_subscribed(host, cache, connection).await;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
                     sleep(host, host.rng().span(forward::stretched(host, RECONNECT_JITTER))).await;
@@ -101,6 +103,50 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     }
 }
 
+/// Returns when a subscription has ended without a successor, with a better server if it has found one.
+async fn stay_subscribed<H: Subscriber>(
+    host: &H,
+    cache: &ClientCache,
+    mut connection: Connection<H::Stream>,
+) -> Option<SocketAddr> {
+    let better_server = loop {
+        let server = connection.server;
+        cache.lock().server = Some(server);
+        // Boxed, since both are large.
+        let updates = Box::pin(receive_updates(host, cache, connection));
+        match select(updates, Box::pin(return_home(host, cache, server))).await {
+            // Whatever ends it, the remedy is another subscription.
+            Either::Left((better_server, _)) => break better_server.unwrap_or(None),
+            Either::Right((successor, _)) => connection = successor,
+        }
+    };
+    cache.lock().server = None;
+    if let Some(state) = host.state() {
+        state.home.set_heartbeat(None);
+    }
+    better_server
+}
+
+/// Opens a subscription at the assigned server, once that is not the `current` one and has a leader.
+async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: SocketAddr) -> Connection<H::Stream> {
+    let mut backoff = RETURN;
+    loop {
+        let leadership = host.leadership();
+        let assigned = forward::assigned_server(host, &forward::servers(host)).filter(|server| *server != current);
+        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * members);
+        host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership).await;
+        if host.leadership() != leadership {
+            backoff = RETURN;
+        } else if let Some(assigned) = assigned
+            && let Ok(Some(connection)) = open(host, cache, assigned, lineage(host), &cache.token(host)).await
+            && connection.age < OUTDATED_AFTER
+        {
+            return connection;
+        }
+    }
+}
+
 /// Subscribes to the first server that responds.
 async fn connect<H: Subscriber>(
     host: &H,
@@ -110,7 +156,9 @@ async fn connect<H: Subscriber>(
 ) -> Result<Connection<H::Stream>, ConnectError> {
     let mut error = ConnectError::Unreachable;
     let cluster = lineage(host);
-    for server in forward::servers_from(host, first) {
+    let mut servers = forward::servers_from_home(host);
+    servers.sort_by_key(|server| Some(*server) != first);
+    for server in servers {
         match open(host, cache, server, cluster, token).await {
             Ok(Some(connection)) => return Ok(connection),
             Ok(None) => error = ConnectError::Unsupported,
@@ -120,8 +168,8 @@ async fn connect<H: Subscriber>(
     Err(error)
 }
 
-/// A server that has a leader, or has lost it much later than `own`, whose state has this age. The others are asked
-/// over shared connections, since a subscription costs each a handshake.
+/// A server that has a leader, or has lost it much later than `own`, whose state has this age. The others are only
+/// asked, since a subscription costs each a handshake.
 async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
     let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
     for server in forward::servers(host).into_iter().filter(|server| *server != own) {
@@ -148,11 +196,13 @@ async fn open<H: Subscriber>(
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
-    let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
+    let timeout = sleep(host, forward::stretched(host, CONNECT_TIMEOUT));
+    let (greeting, _) = unless(timeout, stream.receive()).await.ok_or(Failed::Lost)??;
+    let greeting = heartbeats::for_cache(greeting);
     if cache.lock().awaits_restore(&greeting, host.now()) {
         return Err(Failed::Lost);
     }
-    Ok(Some(Connection { server, stream, cluster, age: greeting.stamp.age }))
+    Ok(Some(Connection { server, stream, token: token.to_owned(), cluster, age: greeting.stamp.age }))
 }
 
 /// Sends watches and heartbeats and admits the responses, until another subscription is due. Returns the server for
@@ -160,14 +210,12 @@ async fn open<H: Subscriber>(
 async fn receive_updates<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
-    token: &str,
-    Connection { server, mut stream, mut age, cluster }: Connection<H::Stream>,
+    Connection { server, mut stream, token, mut age, cluster }: Connection<H::Stream>,
 ) -> Result<Option<SocketAddr>, Failed> {
     let started = host.now();
     let mut search_backoff = SEARCH;
     let mut next_search = started;
-    // Agents that subscribed together must not move on together.
-    let lifetime = LIFETIME.saturating_sub(host.rng().span(LIFETIME / 4));
+    let mut heartbeats = HeartbeatReader::new(server);
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
@@ -208,23 +256,18 @@ async fn receive_updates<H: Subscriber>(
         buffered = stream.buffered();
         let request = update.request;
         age = update.stamp.age;
-        let token_unknown = update.content == Content::UnknownToken;
-        if age < OUTDATED_AFTER
-            && let Content::Status { node, leader } = &update.content
-            && let Some(state) = host.state()
-        {
-            state.servers().responded(server, *leader, host.now());
-            let registration = Registration { stamp: update.stamp, node: *node };
-            cache.publish_heartbeat(Heartbeat { server, requested: Instant(request), registration });
-        }
-        cache.admit(host, token, update, rows);
+        heartbeats.read(host, &update);
+        let update = heartbeats::for_cache(update);
+        // The views are dropped then, and only the end of the subscription cancels their watches.
+        let abandons_watches = update.content == Content::UnknownToken && !cache.lock().is_empty();
+        cache.admit(host, &token, update, rows);
         if in_flight == Some(request) {
             in_flight = None;
-            deadline = Instant(request) + BEAT;
+            deadline = Instant(request) + heartbeats.interval();
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE_MAX;
         }
-        if token_unknown || cache.lock().has_many_abandoned_watches() || host.now().since(started) > lifetime {
+        if abandons_watches || cache.lock().has_many_abandoned_watches() {
             break;
         }
     }

@@ -1,6 +1,6 @@
 //! Spawns the background tasks.
 
-use crate::background::{acl, ca, cache, conditions, dependencies, enrol, metrics, statsd};
+use crate::background::{acl, ca, cache, conditions, connections, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
 use crate::os::service_manager;
 use crate::probe::Prober;
@@ -33,6 +33,9 @@ pub(super) fn spawn(
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(service_manager::ready_without_join());
+    if !config.server {
+        tasks.spawn(connections::close_idle(Arc::clone(dispatcher)));
+    }
     dispatcher.state.servers().history().clone_from(&peers.history);
     for task in Task::all(config) {
         let host = Arc::clone(dispatcher);

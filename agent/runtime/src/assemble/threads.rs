@@ -17,9 +17,11 @@ pub(super) fn spawn_state_machine(agent: Agent, runner: EffectRunner) -> io::Res
     let handle = Arc::clone(&runner.handle);
     let runtime = tokio::runtime::Handle::current();
     let guard = PanicGuard(runner.endings.clone());
+    let consensus = handle.facts.config.server.then(|| runner.client.start_consensus_thread()).transpose()?;
     std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
         // After a panic here the listeners would serve stale data for ever.
         let _guard = guard;
+        let _consensus = consensus;
         // Effects spawn tasks.
         let _context = runtime.enter();
         core::run(agent, &handle, runner);

@@ -8,7 +8,9 @@ use crate::storage::datadir;
 use crate::tls::Tls;
 use futures_util::future::join_all;
 use lictor_api::conditions::{Conditions, Source};
+use lictor_api::host::Host as _;
 use lictor_api::{forward, tasks};
+use lictor_base::backoff::stretch;
 use lictor_catalog::model::{Condition, ConditionKind};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -20,6 +22,7 @@ use std::time::Duration;
 const FILE: &str = "conditions.json";
 const FORMAT: u32 = 1;
 const PACKET_SIZE_INTERVAL: Duration = Duration::from_secs(15);
+const PACKET_SIZE_SPREAD: Duration = Duration::from_secs(60);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize, Serialize)]
@@ -67,6 +70,10 @@ async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
     loop {
         if suspect.is_none() {
             dispatcher.client.response_lost.notified().await;
+            // An overloaded server loses the responses of many agents, whose probes each cost a handshake.
+            let window = PACKET_SIZE_SPREAD * (stretch(dispatcher.local().members.len()) - 1);
+            let delay = dispatcher.rng().span(window);
+            tokio::time::sleep(delay).await;
         }
         let mut servers = forward::servers(dispatcher);
         servers.sort_unstable();

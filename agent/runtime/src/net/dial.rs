@@ -54,8 +54,8 @@ pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result
 /// As [`server`], in this datacenter.
 pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = server(source, to).await?;
-    // A write on a connection that has silently ended would have an unknown outcome.
-    keep_alive(&SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
+    // A write on a connection that has silently ended would have an unknown outcome. Heartbeats come sooner than probes.
+    keep_alive(&SockRef::from(&stream), Duration::from_secs(5), Duration::from_secs(1), 2)?;
     Ok(stream)
 }
 

@@ -1,6 +1,6 @@
 //! Requests a backup from a server.
 
-use super::client::{Client, Sender, class_of, full, post, refusal};
+use super::client::{Client, Sender, full, post, refusal};
 use super::pool::ServerConnection;
 use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
@@ -63,7 +63,7 @@ impl Client {
 
     /// As [`Client::save`], for the paths that lead to another datacenter.
     pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, BackupError> {
-        begin_backup(self.connect_for(to, class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
+        begin_backup(self.connect_for(to, self.class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::batch::PendingBatches;
 use super::consensus::{Stream, StreamKey};
-use super::pool::{CALLS_MAX, Class, ConnectionPool, ServerConnection};
+use super::pool::{CALLS_MAX, Class, ConnectionPool, PooledConnection, ServerConnection};
 use super::revocable::RevocableStream;
 use crate::body::slices::SLICE_MAX;
 use crate::body::{read_into, whole};
@@ -22,13 +22,15 @@ use lictor_api::hub::BULK;
 use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
-    self, Answered, AskedCertificate, AskedPart, AskedSettings, CALL_MAX, Failed, Forwarded, Hello, Paths, Submission,
-    Submitted, Told,
+    self, Answered, AskedCertificate, AskedPart, AskedSettings, CALL_MAX, Failed, Forwarded, Hello, SHARED_BODY_MAX,
+    Submission, Submitted, Told,
 };
 use lictor_api::state::State;
 use lictor_api::state::federation::SILENCE_MAX;
+use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
+use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_consensus::EngineId;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -36,7 +38,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -52,6 +54,10 @@ const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often the connection of a waiting call is probed, to notice a silent loss.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// The same for a client agent's own requests. It is longer than the interval of heartbeats, which replace the pings.
+const OWN_KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// How long a client agent in a small cluster keeps a connection without calls.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// A ping waits behind what the kernel and TLS have accepted of an upload.
 const REMOTE_PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of unread bytes of one response.
@@ -66,6 +72,14 @@ pub(super) type Sender = SendRequest<Payload>;
 /// One version of a request: its path, and its encoder, which is called only if that path is chosen.
 pub(super) type Candidate<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 
+/// A request whose response has begun.
+struct Exchange {
+    response: Response<Incoming>,
+    deadline: Instant,
+    /// Held until the response is complete: its references count the calls on the connection.
+    _pooled: PooledConnection,
+}
+
 /// All connections of this agent to servers.
 #[derive(Debug)]
 pub struct Client {
@@ -77,7 +91,7 @@ pub struct Client {
     permit: ArcSwap<()>,
     /// A request was sent, and got no response.
     pub(crate) response_lost: Notify,
-    pub(super) pool: ConnectionPool,
+    pub(super) pool: Arc<ConnectionPool>,
     pub(super) batches: PendingBatches,
     /// Limits the memory of large responses.
     responses: Budget,
@@ -86,6 +100,8 @@ pub struct Client {
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
     /// The number of the next stream of consensus messages.
     pub(super) streams: AtomicU64,
+    /// Where those streams run; without it, on the caller's runtime.
+    pub(super) consensus_runtime: OnceLock<tokio::runtime::Handle>,
     engine_id: OnceLock<EngineId>,
     /// A `/hello` has failed: this agent's certificate may no longer be accepted.
     pub hello_failed: Notify,
@@ -99,12 +115,13 @@ impl Client {
             source: None,
             permit: ArcSwap::default(),
             response_lost: Notify::new(),
-            pool: ConnectionPool::default(),
+            pool: Arc::default(),
             batches: PendingBatches::default(),
             responses: Budget::default(),
             state: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
+            consensus_runtime: OnceLock::new(),
             engine_id: OnceLock::new(),
             hello_failed: Notify::new(),
         }
@@ -120,6 +137,26 @@ impl Client {
     pub(crate) fn disconnect(&self) {
         self.permit.store(Arc::default());
         self.pool.clear();
+    }
+
+    /// In a larger cluster, handshakes cost the servers more, and retries are further apart.
+    pub(crate) fn close_idle_connections(&self, members: usize) {
+        self.pool.close_idle(clock::now(), IDLE_TIMEOUT * stretch(members));
+    }
+
+    /// The class of the requests that the agent makes for itself.
+    pub(super) fn own_class(&self) -> Class {
+        if self.engine().is_some() { Class::Short } else { Class::Own }
+    }
+
+    pub(super) fn class_of(&self, path: &str) -> Class {
+        if wan::is_remote(path) {
+            Class::Remote
+        } else if rpc::is_shared(path) {
+            self.own_class()
+        } else {
+            Class::Short
+        }
     }
 
     pub(crate) fn cluster(&self) -> Option<Uuid> {
@@ -151,7 +188,7 @@ impl Client {
     }
 
     /// Connects to a server of this datacenter. A client agent fails at once during the backoff after a failure.
-    pub(super) async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
+    async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
         let known = self.state.get().filter(|_| self.engine().is_none()).map(|state| state.servers());
         let Some(known) = known else { return self.greet(to, class).await };
         if !known.may_connect(to, clock::now()) {
@@ -178,7 +215,7 @@ impl Client {
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
         let response_body = first_response(response).await.inspect_err(|_why| self.hello_failed.notify_one())?;
-        Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: None })
+        Ok(ServerConnection::new(sender, &response_body, None))
     }
 
     /// Connects to a server of another datacenter.
@@ -188,7 +225,7 @@ impl Client {
         let mut sender = self.open(Class::Remote, self.tls.connect_remote(self.source, to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
         let response_body = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
-        Ok(ServerConnection { sender, paths: Arc::new(Paths::read(&response_body)), pacer: Some(Pacer::default()) })
+        Ok(ServerConnection::new(sender, &response_body, Some(Pacer::default())))
     }
 
     pub(super) async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
@@ -241,7 +278,7 @@ impl Client {
         let permit = Arc::downgrade(&self.permit.load());
         let (timeout, frame_max) = match class {
             Class::Remote => (SILENCE_MAX, pacing::SLICE),
-            Class::Subscription => (CONNECT_TIMEOUT, pacing::SLICE),
+            Class::Own => (CONNECT_TIMEOUT, pacing::SLICE),
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
         let stream = match tokio::time::timeout(timeout, connect).await {
@@ -251,7 +288,7 @@ impl Client {
         };
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_interval(if class == Class::Own { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
             .keep_alive_timeout(if class.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE })
             // The many idle connections of client agents are left to TCP, whose probes wake no process.
             .keep_alive_while_idle(self.engine().is_some())
@@ -289,21 +326,41 @@ impl Client {
         timeout: Duration,
         receive: impl FnOnce(Incoming) -> F,
     ) -> Result<T, Failed> {
-        let record_failure = |failed: &Failed| {
-            if *failed == Failed::Lost {
-                self.response_lost.notify_one();
-            }
-            if let Some(state) = self.state.get()
-                && !matches!(failed, Failed::Refused(_))
-            {
-                state.servers().failed(to, clock::now());
-            }
+        let exchange = async {
+            let Exchange { response, deadline, _pooled } = match self.begin(to, class, requests, timeout).await? {
+                Some(exchange) => exchange,
+                None => Box::pin(self.begin(to, Class::Short, requests, timeout)).await?.ok_or(Failed::NotSent)?,
+            };
+            let complete = async {
+                let known = self.state.get().filter(|_| !class.is_remote()).map(|state| state.servers());
+                if let Some((known, ms)) = known.zip(header(&response, rpc::RETRY_AFTER)) {
+                    known.set_retry_after(Duration::from_millis(ms), clock::now());
+                }
+                if response.status() != StatusCode::OK {
+                    return Err(refusal(response).await);
+                }
+                if let Some(known) = known {
+                    known.responded(to, header(&response, rpc::LEADER), clock::now());
+                }
+                receive(response.into_body()).await
+            };
+            tokio::time::timeout(clock::time_until(deadline), complete).await.unwrap_or(Err(Failed::Lost))
         };
-        // Held until the response has arrived: its references count the calls on the connection.
+        exchange.await.inspect_err(|failed| self.record_failure(to, failed))
+    }
+
+    /// Sends a request, and waits for the head of its response. `None`: the request or the response is too large for
+    /// [`Class::Own`], or would wait there behind a large update.
+    async fn begin(
+        &self,
+        to: SocketAddr,
+        class: Class,
+        requests: &[Candidate<'_>],
+        timeout: Duration,
+    ) -> Result<Option<Exchange>, Failed> {
         let pooled = self.pool.get(to, class);
-        // Boxed, since it is rare and large.
-        let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
-        let ServerConnection { mut sender, paths: served, pacer } = connection.clone().inspect_err(record_failure)?;
+        let ServerConnection { mut sender, paths: served, pacer, is_congested } =
+            self.connected(&pooled, to, class).await?;
         let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
             let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
             return Err(Failed::Refused(format!(
@@ -311,26 +368,42 @@ impl Client {
                 paths.join(" or ")
             )));
         };
-        sender.ready().await.or(Err(Failed::NotSent)).inspect_err(record_failure)?;
-        let exchange = async {
-            let body = match pacer {
-                Some(pacer) => Payload::new(pacer.pace([body(), Bytes::new()])),
-                None => full(body()),
-            };
-            let response = post(&mut sender, path, body).await.map_err(|error| failure(&error))?;
-            let known = self.state.get().filter(|_| !class.is_remote()).map(|state| state.servers());
-            if let Some((known, ms)) = known.zip(header(&response, rpc::RETRY_AFTER)) {
-                known.set_retry_after(Duration::from_millis(ms), clock::now());
-            }
-            if response.status() != StatusCode::OK {
-                return Err(refusal(response).await);
-            }
-            if let Some(known) = known {
-                known.responded(to, header(&response, rpc::LEADER), clock::now());
-            }
-            receive(response.into_body()).await
+        let body = body();
+        if class == Class::Own && (body.len() > SHARED_BODY_MAX || is_congested.load(Ordering::Relaxed)) {
+            return Ok(None);
+        }
+        sender.ready().await.or(Err(Failed::NotSent))?;
+        let body = match pacer {
+            Some(pacer) => Payload::new(pacer.pace([body, Bytes::new()])),
+            None => full(body),
         };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(Failed::Lost)).inspect_err(record_failure)
+        let deadline = clock::now() + timeout;
+        let response = tokio::time::timeout(timeout, post(&mut sender, path, body)).await.or(Err(Failed::Lost))?;
+        let response = response.map_err(|error| failure(&error))?;
+        let is_too_large = class == Class::Own && response.status() == StatusCode::PAYLOAD_TOO_LARGE;
+        Ok((!is_too_large).then_some(Exchange { response, deadline, _pooled: pooled }))
+    }
+
+    /// Waits until a connection of the pool is open.
+    pub(super) async fn connected(
+        &self,
+        pooled: &PooledConnection,
+        to: SocketAddr,
+        class: Class,
+    ) -> Result<ServerConnection, Failed> {
+        // Boxed, since it is rare and large.
+        pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()
+    }
+
+    fn record_failure(&self, to: SocketAddr, failed: &Failed) {
+        if *failed == Failed::Lost {
+            self.response_lost.notify_one();
+        }
+        if let Some(state) = self.state.get()
+            && !matches!(failed, Failed::Refused(_))
+        {
+            state.servers().failed(to, clock::now());
+        }
     }
 
     /// Reads the response to a call. A very large one first waits for memory, while flow control holds it at the server.
@@ -350,10 +423,9 @@ impl Client {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
-        let class = class_of(path);
+        let class = self.class_of(path);
         let pooled = self.pool.get(to, class);
-        let connection = pooled.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
-        if !connection.as_ref().map_err(Failed::clone)?.paths.serve(path) {
+        if !self.connected(&pooled, to, class).await?.paths.serve(path) {
             return Ok(None);
         }
         let requests: [Candidate<'_>; 1] = [(path, &|| body.clone())];
@@ -407,13 +479,14 @@ impl Client {
         let timeout = Duration::from_millis(submission.budget_ms);
         let with_token = || rpc::encode(&(submission, &submission.token));
         let requests: [Candidate<'_>; 2] = [("/submit/2", &with_token), ("/submit", &|| rpc::encode(submission))];
-        let response_body = self.send(to, Class::Short, &requests, timeout).await?;
+        let response_body = self.send(to, self.own_class(), &requests, timeout).await?;
         rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
     /// Resolves a token at a server.
     pub async fn identify(&self, to: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
-        let response_body = self.send(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
+        let response_body =
+            self.send(to, self.own_class(), &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
         rpc::decode(&response_body).or(Err(Failed::Lost))
     }
 
@@ -428,7 +501,7 @@ impl Client {
         let candidates: [Candidate<'_>; 3] =
             [("/part/current", &with_token), ("/part/3", &with_token), ("/part", &without_token)];
         let candidates = if *current { &candidates[..] } else { &candidates[1..] };
-        let response_body = self.send(to, Class::Short, candidates, timeout).await?;
+        let response_body = self.send(to, self.own_class(), candidates, timeout).await?;
         rpc::read_part(&response_body, *known)
     }
 
@@ -449,10 +522,6 @@ fn failure(error: &hyper::Error) -> Failed {
 
 fn header<T: FromStr>(response: &Response<Incoming>, name: &str) -> Option<T> {
     response.headers().get(name)?.to_str().ok()?.parse().ok()
-}
-
-pub(super) fn class_of(path: &str) -> Class {
-    if wan::is_remote(path) { Class::Remote } else { Class::Short }
 }
 
 /// The response to the first request on a connection.

@@ -5,6 +5,7 @@ use crate::body::{FrameReader, frame};
 use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
+use lictor_api::rpc::Paths;
 use lictor_config::TlsConfig;
 use lictor_core::unserved::Unserved;
 use std::task::Poll;

@@ -1,5 +1,6 @@
 //! The messages of consensus: two long-lived streams to each peer, and a connection for each snapshot. One stream carries
-//! log entries, so that heartbeats do not wait behind them.
+//! log entries, so that heartbeats do not wait behind them. The streams have a thread of their own, which no client
+//! delays, and which a message wakes alone.
 
 use super::client::{Client, post};
 use super::pool::ServerConnection;
@@ -17,13 +18,14 @@ use lictor_catalog::Store;
 use lictor_consensus::{EngineId, Envelope, News};
 use lictor_core::event::Event;
 use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
 const ENVELOPES_MAX: usize = 4096;
@@ -56,7 +58,20 @@ impl Stream {
     }
 }
 
+/// The thread of the streams ends when this is dropped.
+pub(crate) struct ConsensusThread {
+    _stop: oneshot::Sender<()>,
+}
+
 impl Client {
+    pub(crate) fn start_consensus_thread(&self) -> io::Result<ConsensusThread> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let _ = self.consensus_runtime.set(runtime.handle().clone());
+        let (stop, stopped) = oneshot::channel();
+        std::thread::Builder::new().name("consensus".to_owned()).spawn(move || runtime.block_on(stopped))?;
+        Ok(ConsensusThread { _stop: stop })
+    }
+
     /// Sender and receiver of a message: the address may belong to another engine by now, for example after the
     /// server's data directory was emptied.
     fn signature(&self, to: EngineId) -> Bytes {
@@ -80,6 +95,7 @@ impl Client {
             QueueBody { first: Some(frame(&self.signature(to))), queue, dequeued: Arc::clone(&stream.dequeued) };
         stream.push(envelope);
         envelopes.insert(key, stream);
+        let _context = self.consensus_runtime.get().map(|runtime| runtime.enter());
         task::spawn(Arc::clone(self).run_stream(Arc::clone(handle), key, number, address, queue));
     }
 

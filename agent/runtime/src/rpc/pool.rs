@@ -1,13 +1,17 @@
 //! Shared connections to servers, opened when needed. One caller opens a connection while the others wait for it. A
-//! broken connection is forgotten, and the next call opens another.
+//! broken connection is forgotten, and the next call opens another. A client agent also closes idle ones.
 
 use super::client::Sender;
 use crate::limits::pacing::Pacer;
+use crate::os::clock;
 use lictor_api::rpc::{Failed, Paths};
 use lictor_base::sync::lock;
+use lictor_base::time::Instant;
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// Maximum number of concurrent calls on one connection; further calls get another. Servers allow twice as many, so
@@ -17,10 +21,12 @@ pub(super) const CALLS_MAX: usize = 8192;
 /// Kind of calls on a connection: short calls must not queue behind waiting ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
+    /// A client agent's own small requests, and at its home server also its subscription. Its frames are small, so
+    /// that a large update shows progress on a slow link.
+    Own,
+    /// Other calls that do not block.
     Short,
     Waiting,
-    /// Not shared. Its frames are small, so that a large update shows progress on a slow link.
-    Subscription,
     /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
     Remote,
     /// For probes while an upload delays those on the `Remote` connection.
@@ -40,6 +46,14 @@ pub(super) struct ServerConnection {
     pub(super) paths: Arc<Paths>,
     /// Only to another datacenter.
     pub(super) pacer: Option<Pacer>,
+    /// A large update of the subscription is arriving, behind which a response would have to wait.
+    pub(super) is_congested: Arc<AtomicBool>,
+}
+
+impl ServerConnection {
+    pub(super) fn new(sender: Sender, greeting: &[u8], pacer: Option<Pacer>) -> Self {
+        Self { sender, paths: Arc::new(Paths::read(greeting)), pacer, is_congested: Arc::default() }
+    }
 }
 
 /// A connection, or the attempt to open one. Each call holds a reference until it is answered, so the references count
@@ -48,7 +62,13 @@ pub(super) type PooledConnection = Arc<OnceCell<Result<ServerConnection, Failed>
 
 /// All shared connections.
 #[derive(Debug, Default)]
-pub(super) struct ConnectionPool(Mutex<HashMap<(SocketAddr, Class), Vec<PooledConnection>>>);
+pub(super) struct ConnectionPool(Mutex<HashMap<(SocketAddr, Class), Connections>>);
+
+#[derive(Debug, Default)]
+struct Connections {
+    all: Vec<PooledConnection>,
+    last_used: Instant,
+}
 
 /// Whether it is open, or being opened by a caller that still waits for it.
 fn is_usable(pooled: &PooledConnection) -> bool {
@@ -64,23 +84,43 @@ impl ConnectionPool {
     pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
         let mut pool = lock(&self.0);
         let has_capacity = |pooled: &&PooledConnection| is_usable(pooled) && Arc::strong_count(pooled) <= CALLS_MAX;
-        if let Some(connections) = pool.get_mut(&(to, class)) {
+        if let Some(Connections { all, last_used }) = pool.get_mut(&(to, class)) {
+            *last_used = clock::now();
             // Additional connections are closed when they have no calls left.
-            while connections.len() > 1 && connections.last().is_some_and(|last| Arc::strong_count(last) == 1) {
-                connections.pop();
+            while all.len() > 1 && all.last().is_some_and(|last| Arc::strong_count(last) == 1) {
+                all.pop();
             }
-            if let Some(pooled) = connections.iter().find(has_capacity) {
+            if let Some(pooled) = all.iter().find(has_capacity) {
                 return Arc::clone(pooled);
             }
         }
         // Also forget the connections to servers that have moved or gone.
-        pool.retain(|_, pool| {
-            pool.retain(is_usable);
-            !pool.is_empty()
+        pool.retain(|_, connections| {
+            connections.all.retain(is_usable);
+            !connections.all.is_empty()
         });
         let pooled = PooledConnection::default();
-        pool.entry((to, class)).or_default().push(Arc::clone(&pooled));
+        let connections = pool.entry((to, class)).or_default();
+        connections.last_used = clock::now();
+        connections.all.push(Arc::clone(&pooled));
         pooled
+    }
+
+    /// Gives a connection no further calls. It closes when those that it has are answered.
+    pub(super) fn remove(&self, pooled: &PooledConnection) {
+        for connections in lock(&self.0).values_mut() {
+            connections.all.retain(|other| !Arc::ptr_eq(other, pooled));
+        }
+    }
+
+    /// Closes the connections that have had no call for `timeout`. Calls that are still open count as of now.
+    pub(super) fn close_idle(&self, now: Instant, timeout: Duration) {
+        lock(&self.0).retain(|_, connections| {
+            if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1) {
+                connections.last_used = now;
+            }
+            now.since(connections.last_used) < timeout
+        });
     }
 
     pub(super) fn clear(&self) {
@@ -89,6 +129,6 @@ impl ConnectionPool {
 
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
-        lock(&self.0).values().map(Vec::len).sum()
+        lock(&self.0).values().map(|connections| connections.all.len()).sum()
     }
 }

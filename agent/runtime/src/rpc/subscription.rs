@@ -1,21 +1,23 @@
-//! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
-//! The client's first frame is its token.
+//! The transport of subscriptions: one HTTP/2 request with a stream of frames in each direction. The client's first
+//! frame is its token. A connection carries one subscription, and is not used again after it.
 
 use super::client::{Client, post, refusal};
 use super::consensus::{BodyItem, QueueBody};
 use super::follow::{self, Feed, FeedAdapter};
-use super::pool::{Class, ServerConnection};
+use super::pool::{Class, ConnectionPool, PooledConnection, ServerConnection};
 use crate::body::{FrameReader, frame};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
-use lictor_api::rpc::{self, CALL_MAX, Failed};
+use lictor_api::rpc::views::{Duplex, HOME_SUBSCRIBE, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
+use lictor_api::rpc::{self, CALL_MAX, Failed, SHARED_BODY_MAX};
 use lictor_catalog::Store;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};
 
@@ -28,7 +30,21 @@ pub struct ClientEnd {
     requests: Sender<BodyItem>,
     responses: FrameReader<Incoming>,
     /// Keeps the connection open.
-    _connection: ServerConnection,
+    connection: ServerConnection,
+    /// Present if other requests share it.
+    _pool_entry: Option<PoolEntry>,
+}
+
+/// Keeps a connection in the pool for as long as its subscription lasts.
+struct PoolEntry {
+    pool: Arc<ConnectionPool>,
+    pooled: PooledConnection,
+}
+
+impl Drop for PoolEntry {
+    fn drop(&mut self) {
+        self.pool.remove(&self.pooled);
+    }
 }
 
 impl ClientEnd {
@@ -44,7 +60,7 @@ impl ClientEnd {
             if response.status() == StatusCode::OK { Ok(response.into_body()) } else { Err(refusal(response).await) }
         };
         let body = tokio::time::timeout(TIMEOUT, accepted).await.unwrap_or(Err(Failed::Lost))?;
-        Ok(Self { requests, responses: FrameReader::new(body, CALL_MAX), _connection: connection })
+        Ok(Self { requests, responses: FrameReader::new(body, CALL_MAX), connection, _pool_entry: None })
     }
 
     /// Sends messages in one chunk: HTTP/2 treats thousands of unread small frames as an attack.
@@ -54,7 +70,13 @@ impl ClientEnd {
     }
 
     pub(super) async fn read<T: DeserializeOwned>(&mut self) -> Result<(T, Store), Failed> {
-        let message = self.responses.next().await.ok().flatten().ok_or(Failed::Lost)?;
+        let message = std::future::poll_fn(|context| {
+            let next = pin!(self.responses.next()).poll(context);
+            let is_congested = next.is_pending() && self.responses.buffered() > SHARED_BODY_MAX / 2;
+            self.connection.is_congested.store(is_congested, Ordering::Relaxed);
+            next
+        });
+        let message = message.await.ok().flatten().ok_or(Failed::Lost)?;
         rpc::decode_with_rows(&message).or(Err(Failed::Lost))
     }
 }
@@ -91,7 +113,14 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
 impl Client {
     /// `None` if the server's release has no subscriptions.
     pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let connection = self.connect_local(server, Class::Subscription).await?;
+        let entry = PoolEntry { pool: Arc::clone(&self.pool), pooled: self.pool.get(server, Class::Own) };
+        let connection = self.connected(&entry.pooled, server, Class::Own).await?;
+        if connection.paths.serve(HOME_SUBSCRIBE) {
+            let stream = ClientEnd::open(connection, HOME_SUBSCRIBE, token).await?;
+            return Ok(Some(Stream::Subscribe(ClientEnd { _pool_entry: Some(entry), ..stream })));
+        }
+        // An earlier release would send large responses beside the heartbeats.
+        drop(entry);
         let paths = [SUBSCRIBE, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(connection, path, token).await?))

@@ -53,6 +53,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// The agent's certificates, and the CAs that it trusts.
 pub struct Tls {
     contexts: ArcSwap<TlsContexts>,
+    /// Signals that they were replaced.
+    changes: tokio::sync::watch::Sender<()>,
     /// The settings and certificates from which the contexts were built.
     material: Mutex<TlsMaterial>,
 }
@@ -71,7 +73,8 @@ impl Tls {
         for invalid in material.invalid(now).chain(material.defects(now)) {
             tracing::warn!("TLS: {invalid}");
         }
-        Ok(Self { contexts: ArcSwap::from_pointee(material.contexts()?), material: Mutex::new(material) })
+        let contexts = ArcSwap::from_pointee(material.contexts()?);
+        Ok(Self { contexts, changes: tokio::sync::watch::Sender::new(()), material: Mutex::new(material) })
     }
 
     /// Reads all files again. A new certificate must be valid.
@@ -139,6 +142,7 @@ impl Tls {
         change(&mut changed);
         self.contexts.store(Arc::new(changed.contexts()?));
         *material = changed;
+        self.changes.send_replace(());
         Ok(())
     }
 

@@ -9,8 +9,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often an open connection is checked against the clock and the trusted CAs.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an open connection is checked against the date, which may jump.
+const DATE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
@@ -62,13 +62,14 @@ impl Session {
     /// Completes when the certificate has expired, or a new configuration would not accept it as the same peer.
     pub(crate) async fn ended(&self, tls: &Tls) {
         let mut checked = Arc::clone(&self.contexts);
+        let mut changes = tls.changes.subscribe();
         while !self.remaining().is_zero() {
-            tokio::time::sleep(self.remaining().min(clock::now().until_tick(CHECK_INTERVAL))).await;
             let current = tls.contexts.load_full();
             if !Arc::ptr_eq(&current, &checked) && !self.is_accepted_by(&current) {
                 return;
             }
             checked = current;
+            let _ = tokio::time::timeout(self.remaining().min(DATE_INTERVAL), changes.changed()).await;
         }
     }
 

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 37] = [
+const TABLE: [(&str, &str); 38] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -36,6 +36,7 @@ const TABLE: [(&str, &str); 37] = [
     ("/part/current", "--ooooY"),
     ("/view", "--ooooY"),
     ("/view/2", "--ooooY"),
+    ("/subscribe/5", "--ooooY"),
     ("/subscribe/4", "--ooooY"),
     ("/follow", "--ooooY"),
     ("/subscribe/2", "--ooooY"),
@@ -86,7 +87,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/follow" => stream(encode(&watch)),
-        "/subscribe/2" | "/subscribe/4" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/subscribe/2" | "/subscribe/4" | "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
@@ -112,7 +113,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/4") {
+    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/4" | "/subscribe/5") {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;

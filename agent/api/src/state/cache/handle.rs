@@ -1,10 +1,8 @@
 //! Shares the cache between requests and background tasks.
 
 use super::Entries;
-use crate::rpc::views::Registration;
 use futures_util::task::AtomicWaker;
 use lictor_base::sync::lock;
-use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,16 +18,6 @@ struct Shared {
     entries: Mutex<Entries>,
     has_work: AtomicBool,
     subscriber: AtomicWaker,
-    heartbeat: Mutex<Option<Heartbeat>>,
-    heartbeat_reader: AtomicWaker,
-}
-
-/// This node's registration, as a heartbeat of the subscription has reported it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Heartbeat {
-    pub(crate) server: SocketAddr,
-    pub(crate) requested: Instant,
-    pub(crate) registration: Registration,
 }
 
 // `AtomicWaker` does not declare it, but a panic cannot leave it inconsistent.
@@ -52,20 +40,6 @@ impl ClientCache {
         change(&mut self.lock());
         self.0.has_work.store(true, Ordering::Release);
         self.0.subscriber.wake();
-    }
-
-    pub(crate) fn publish_heartbeat(&self, heartbeat: Heartbeat) {
-        *lock(&self.0.heartbeat) = Some(heartbeat);
-        self.0.heartbeat_reader.wake();
-    }
-
-    /// Waits for the next heartbeat. Only one task may do so.
-    pub(crate) async fn next_heartbeat(&self) -> Heartbeat {
-        std::future::poll_fn(|context| {
-            self.0.heartbeat_reader.register(context.waker());
-            lock(&self.0.heartbeat).take().map_or(Poll::Pending, Poll::Ready)
-        })
-        .await
     }
 
     /// Waits for the next [`ClientCache::want`]. Only one task may do so.

@@ -19,7 +19,6 @@ mod view;
 pub(crate) use budget::ROW_BYTES;
 pub use file::Snapshot;
 pub use handle::ClientCache;
-pub(crate) use handle::Heartbeat;
 pub(crate) use history::{Position, Relation};
 
 use crate::rpc::AskedToFollow;
@@ -175,7 +174,7 @@ impl Entries {
         let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);
         let (scope, rows) = match content {
-            Content::Unchanged | Content::Status { .. } => {
+            Content::Unchanged | Content::Status { .. } | Content::Home(_) => {
                 self.confirm(stamp.index, confirmed, |sent, index| sent < request && is_current(index));
                 self.renew_coordinates(now);
                 return None;

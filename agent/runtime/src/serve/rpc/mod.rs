@@ -20,7 +20,7 @@ use crate::os::{clock, task};
 use crate::rpc::backup::DENIED;
 use crate::telemetry::meter::Metric;
 use crate::tls::Tls;
-use crate::tls::session::{CHECK_INTERVAL, Session};
+use crate::tls::session::Session;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -29,14 +29,12 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::admission;
-use lictor_api::cache::views::Format;
 use lictor_api::port::enrol::{self, EnrolmentError};
-use lictor_api::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
-use lictor_api::rpc::views::Content;
+use lictor_api::port::{self, Endpoint, HeartbeatFormat, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths,
-    RETRY_AFTER, Saved, Signature,
+    RETRY_AFTER, SHARED_BODY_MAX, Saved, Signature,
 };
 use lictor_api::state::admission::Class;
 use lictor_catalog::store::Restore;
@@ -50,6 +48,7 @@ use socket2::{SockRef, Socket};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -73,6 +72,8 @@ const ENROLMENT_MAX: usize = 32 << 10;
 const BYTES_MAX: usize = 96 << 20;
 /// Maximum time until the body of a request is complete.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a connection whose certificate is bound to a token is checked against the catalog.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 /// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
 const DRAIN: Duration = Duration::from_secs(60);
 
@@ -89,6 +90,8 @@ pub(super) struct Connection {
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
     slot: Slot,
+    /// It carries the subscription of an agent whose home this server is.
+    is_home: AtomicBool,
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
@@ -141,8 +144,9 @@ async fn connection(
         let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
-    let connection =
-        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default(), slot });
+    let pacer = Pacer::default();
+    let is_home = AtomicBool::new(false);
+    let connection = Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_home });
     let Connection { caller, session, .. } = &*connection;
     let service = service_fn({
         let connection = Arc::clone(&connection);
@@ -194,7 +198,7 @@ impl Connection {
             return std::future::pending().await;
         }
         loop {
-            sleep(clock::now().until_tick(CHECK_INTERVAL)).await;
+            sleep(clock::now().until_tick(REVOCATION_INTERVAL)).await;
             if self.caller.check_revocation(&*self.dispatcher).is_err() {
                 return;
             }
@@ -228,8 +232,8 @@ impl Connection {
     }
 
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
-        // Idle agents poll these, which would drown the metric.
-        if !matches!(request, Unary::Registration | Unary::Status) {
+        // These only show that the server responds, and would drown the metric.
+        if !matches!(request, Unary::Registration | Unary::Status | Unary::Echo) {
             self.dispatcher.handle.meter.count(Metric::RpcRequest, 1);
         }
         port::serve(&*self.dispatcher, &self.caller, request, body).await
@@ -306,6 +310,10 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         }
         Endpoint::Unary(request) => {
             let Message(parts) = connection.unary(request, body).await?;
+            let is_large = parts.iter().map(Bytes::len).sum::<usize>() > SHARED_BODY_MAX;
+            if is_large && request.may_move() && connection.is_home.load(Ordering::Relaxed) {
+                return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()));
+            }
             connection.with_leader(Either::Left(SlicedBody(parts)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
@@ -313,14 +321,11 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
             streamed(follow::serve(body, dispatcher).await?)
         }
-        Endpoint::Subscribe(format) => {
+        Endpoint::Subscribe(format, heartbeats) => {
             admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
+            connection.is_home.store(heartbeats == HeartbeatFormat::Home, Ordering::Relaxed);
             let connection = Arc::clone(connection);
-            // Only in the newest format do heartbeats name the leader and the peer's registration.
-            let has_status = format == Format::Deltas;
-            let heartbeat = move |view: &_| {
-                if has_status { connection.caller.status(&*connection.dispatcher, view) } else { Content::Unchanged }
-            };
+            let heartbeat = move |view: &_| connection.caller.heartbeat(&*connection.dispatcher, view, heartbeats);
             streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
         }
         Endpoint::Save { token } => save(body, token, connection).await?,

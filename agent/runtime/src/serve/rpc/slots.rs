@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum number of connections of any kind.
-const SHARED_MAX: usize = 16_384;
+const SHARED_MAX: usize = 65_536;
 /// The reserve for the addresses of servers.
 const SERVERS_MAX: usize = 64;
 /// The reserve for other addresses, from which a server may connect through NAT or another interface.
