@@ -43,6 +43,8 @@ mod reconnect;
 mod rekey;
 mod sample;
 pub mod seal;
+#[cfg(feature = "light")]
+pub mod stand_in;
 mod suspicion;
 mod swim;
 mod table;

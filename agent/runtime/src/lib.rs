@@ -6,7 +6,7 @@
 //!
 //! | Modules | Contents |
 //! |---|---|
-//! | `foreground`, [`embedded`], `lifecycle`, [`assemble`], [`reload`] | start, reload and stop |
+//! | `foreground`, [`embedded`], `lifecycle`, [`assemble`], [`reload`], `light` | start, reload and stop |
 //! | [`serve`], [`background`] | the listeners, and the background tasks |
 //! | [`driver`] | the threads of the state machine and the hub, effects, and the dispatcher of requests |
 //! | [`rpc`], [`probe`], `remote`, [`storage`] | clients and files |
@@ -30,6 +30,8 @@ pub mod embedded;
 mod foreground;
 pub mod handle;
 mod lifecycle;
+#[cfg(feature = "light")]
+pub mod light;
 pub mod limits;
 pub mod net;
 pub mod os;

@@ -34,6 +34,9 @@ struct Lanes {
 pub struct Mailbox {
     lanes: Mutex<Lanes>,
     not_empty: Condvar,
+    /// For a reader that is a task.
+    #[cfg(feature = "light")]
+    pub(crate) pushed: tokio::sync::Notify,
 }
 
 impl Mailbox {
@@ -55,6 +58,8 @@ impl Mailbox {
         drop(lanes);
         if is_first {
             self.not_empty.notify_one();
+            #[cfg(feature = "light")]
+            self.pushed.notify_one();
         }
         Ok(())
     }
