@@ -35,7 +35,7 @@ const UPLOAD_MIN: usize = 4 << 10;
 /// How often requests that have waited too long are refused.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
-pub(crate) const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 /// The routes of [`Class::Health`], by the beginning of their paths. Operators need theirs to end an overload.
 const URGENT_PATHS: [&str; 7] = [
     "/v1/session/renew/",
@@ -202,8 +202,7 @@ pub(crate) fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
         return response;
     }
     let now = host.now();
-    let named =
-        host.state().and_then(|state| state.admission().retry_after(now).or_else(|| state.servers().retry_after(now)));
+    let named = host.state().and_then(|state| state.retry_after(now));
     response.with("retry-after", named.map_or(1, |delay| delay.as_secs().max(1)).to_string())
 }
 

@@ -106,7 +106,6 @@ impl Agent {
     pub fn new(parts: AgentComponents) -> Self {
         let AgentComponents { facts, mut gossip, mut role, owned } = parts;
         gossip.set_retry_join(&facts.config.join.names());
-        gossip.offload_lists();
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }

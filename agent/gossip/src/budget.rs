@@ -50,9 +50,8 @@ impl ListBudget {
         self.jobs += 1;
     }
 
-    pub(super) fn end_job(&mut self, start: Instant, now: Instant) {
+    pub(super) const fn end_job(&mut self) {
         self.jobs = self.jobs.saturating_sub(1);
-        self.measure(start, now);
     }
 
     /// Whether a request for a list must wait. If so, it is counted.

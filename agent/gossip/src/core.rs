@@ -43,7 +43,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum number of client agents whose metadata waits to be gossiped. More take so long that a list is cheaper.
-const CLIENT_METAS_MAX: usize = 128;
+const CLIENT_METAS_MAX: usize = 32;
 /// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
 /// healed.
 const RECONNECTS_ALONE: u32 = 6;
@@ -544,7 +544,7 @@ impl Gossip {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         if entry.is_live() {
             entry.pruned = false;
-            if !self.table.metas.contains_key(&id) {
+            if self.table.lacks_meta(id) {
                 self.note_missing_meta(now, id);
             }
         }

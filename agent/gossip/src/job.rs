@@ -111,8 +111,10 @@ impl Gossip {
     }
 
     pub fn finish_job(&mut self, now: Instant, job: FinishedJob) {
-        self.budget.end_job(job.started, now);
+        self.budget.end_job();
         self.apply_result(now, job.result);
+        // Afterwards, or a request would be deferred for the time that its own decoding took.
+        self.budget.measure(job.started, now);
     }
 
     pub(super) fn start_work(&mut self, now: Instant, work: Work) {

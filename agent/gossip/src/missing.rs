@@ -22,7 +22,7 @@ const REQUESTS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct MissingMetas {
-    /// The live members without metadata, and when each may be asked.
+    /// The live members without current metadata, and when each may be asked.
     due: BTreeMap<Uuid, Instant>,
     /// When the next round of requests is scheduled, and the earliest time for it.
     next_round: Option<Instant>,
@@ -49,9 +49,7 @@ impl Gossip {
             return;
         }
         let table = &self.table;
-        self.missing
-            .due
-            .retain(|id, _| table.get(*id).is_some_and(|entry| entry.is_live()) && table.meta(*id).is_none());
+        self.missing.due.retain(|id, _| table.lacks_meta(*id));
         let overdue = Vec::from_iter(self.missing.due.iter().filter(|(_, due)| **due <= now).map(|(id, _)| *id));
         let requests_max = (table.entries.len() / MEMBERS_PER_REQUEST).clamp(REQUESTS_MIN, REQUESTS_MAX);
         let retry_delay = RETRY_DELAY + self.rng.span(RETRY_DELAY);

@@ -10,14 +10,19 @@ use std::time::Duration;
 const URGENT_DELAY: Duration = Duration::from_millis(10);
 /// The budget is one round of full packets in each gossip period. That of so many periods may be used at once.
 const BURST_PERIODS: u32 = 10;
-/// The headers of UDP, IP and Ethernet, in bytes.
-const PACKET_OVERHEAD: usize = 42;
+/// What a packet costs beyond its payload, in bytes: its headers, and the system calls at both ends.
+const PACKET_OVERHEAD: usize = 256;
+/// For each such time that timers are late on average, a byte counts once more, up to [`LATENESS_FACTOR_MAX`] times.
+const LATENESS_STEP: Duration = Duration::from_millis(1);
+const LATENESS_FACTOR_MAX: u32 = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     next_round: Option<Instant>,
     /// When the bytes that were gossiped so far are within the budget again.
     balanced_at: Instant,
+    /// A moving average of how late the timers run.
+    lateness: Duration,
     /// Until then, lateness postpones nothing, so that an agent that is always late still probes.
     next_postponement: Instant,
 }
@@ -46,7 +51,9 @@ impl Gossip {
         };
         let sent: usize = self.out[earlier..].iter().map(size).sum();
         let full_round = self.foca_config.num_indirect_probes.get() * (self.config.packet_size_max + PACKET_OVERHEAD);
-        let cost = self.config.gossip_period.mul_f64(sent as f64 / full_round as f64);
+        // Where agents share a busy machine, their gossip would otherwise take the time that they need for probes.
+        let factor = 1.0 + self.pacing.lateness.div_duration_f64(LATENESS_STEP);
+        let cost = self.config.gossip_period.mul_f64(factor * sent as f64 / full_round as f64);
         self.pacing.balanced_at = self.pacing.balanced_at.max(now) + cost;
     }
 
@@ -54,6 +61,7 @@ impl Gossip {
     /// It lowers its local health, and gets time for them before it judges another member.
     pub(super) fn allow_for_lateness(&mut self, now: Instant) {
         let lateness = self.timers.deadline().map_or(Duration::ZERO, |deadline| now.since(deadline));
+        self.pacing.lateness = (self.pacing.lateness * 7 + lateness.min(LATENESS_STEP * LATENESS_FACTOR_MAX)) / 8;
         if lateness < self.config.probe_timeout / 2 || now < self.pacing.next_postponement {
             return;
         }

@@ -470,7 +470,7 @@ impl Gossip {
             let item = Item::Suspect(SuspectMessage { identity, incarnation, from });
             self.broadcasts.push(Key::Suspect { identity: identity.id, from }, transmits, || wire::write(&item));
             self.urgent = true;
-            self.timers.set(deadline, Task::Suspicion(identity.id));
+            self.timers.set(deadline.max(now), Task::Suspicion(identity.id));
         }
         // The suspicion timeout grows with the cluster, so large clusters run extra checks that can end it early. A
         // check would time out too soon on a WAN, or on an agent with poor local health.

@@ -174,6 +174,12 @@ impl Table {
         self.metas.get(&id)
     }
 
+    /// Whether a member is live, and its metadata is missing or from an earlier start.
+    pub(super) fn lacks_meta(&self, id: Uuid) -> bool {
+        let is_missing = |entry: &Entry| self.meta(id).is_none_or(|meta| meta.counter < entry.identity.counter);
+        self.get(id).is_some_and(|entry| entry.is_live() && is_missing(entry))
+    }
+
     /// Whether the member belongs to another cluster.
     pub(super) fn is_excluded(&self, identity: &Identity) -> bool {
         self.foreign.get(&identity.id).is_some_and(|counter| *counter >= identity.counter)

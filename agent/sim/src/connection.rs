@@ -56,6 +56,10 @@ impl SimHost {
         if self.facts().config.server { Class::Short } else { Class::Own }
     }
 
+    pub(super) fn patience(&self, class: Class) -> Duration {
+        if class == Class::Own { self.state.servers().patience() } else { Duration::ZERO }
+    }
+
     /// Closes a client agent's idle connections.
     fn close_idle(&self, pool: &Pool) {
         let timeout = IDLE_TIMEOUT * stretch(self.local().members.len());
@@ -100,7 +104,7 @@ impl SimHost {
         if self.facts().config.server {
             return self.greet(to).await;
         }
-        if !known.may_connect(to, self.now()) {
+        if !known.may_connect(to, self.now(), &mut self.rng()) {
             return Err(Failed::NotSent);
         }
         let result = self.greet(to).await;

@@ -184,6 +184,7 @@ impl Node {
         };
         let mut gossip =
             Gossip::new(config, me, facts.node_name.clone(), tags, rng, now).map_err(|error| error.to_string())?;
+        gossip.offload_lists();
         if self.peers.is_empty() {
             self.history = ClusterHistory::default();
         }

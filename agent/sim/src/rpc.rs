@@ -261,7 +261,11 @@ impl World {
         let [server_now, client_now] = [server, client].map(|node| self.nodes[node].local_now(self.now));
         let Some((server, client)) = self.process(server).zip(self.process(client)) else { return };
         let known = client.host.state.servers();
-        if let Some(delay) = server.host.state.admission().retry_after(server_now) {
+        let state = &server.host.state;
+        let is_client = !client.facts.config.server;
+        if let Some(delay) =
+            if is_client { state.retry_after(server_now) } else { state.admission().retry_after(server_now) }
+        {
             known.set_retry_after(delay, client_now);
         }
         if is_success {

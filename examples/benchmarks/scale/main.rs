@@ -28,7 +28,9 @@ const WATCHED: &str = "db";
 const INSTANCES_PER_SERVICE: usize = 100;
 const CONCURRENT_REQUESTS: usize = 64;
 /// The length of each measurement of CPU time.
-const SPAN: Duration = Duration::from_secs(30);
+const SPAN: Duration = Duration::from_secs(20);
+/// Real agents start as fast as the servers send them the list of members. Here they also share this machine's cores.
+const CONCURRENT_STARTS: usize = 200;
 const RESTARTS_PER_SECOND: u32 = 5;
 /// About the time that gossip needs to declare a member failed whose process has ended.
 const DETECTION: Duration = Duration::from_secs(5);
@@ -52,20 +54,13 @@ fn service_of(number: usize) -> String {
     if number == 0 { WATCHED.to_owned() } else { format!("web-{}", number / INSTANCES_PER_SERVICE) }
 }
 
-/// Starts an agent, and registers its instance.
-fn start(agent: &mut LightAgent, number: usize) {
+/// Starts an agent, registers its instance, and looks the watched service up. Both are repeated as an application would.
+async fn start(agent: &mut LightAgent, number: usize) {
     agent.start();
     let service = json!({"Name": service_of(number), "Port": 80, "Check": {"TTL": "24h", "Status": "passing"}});
-    let register = [(); 10].map(|()| agent.put("/v1/agent/service/register", &service.to_string()));
-    // The request fails while the agent cannot resolve its token, and an application would repeat it.
-    tokio::spawn(async move {
-        for attempt in register {
-            if attempt.await == 200 {
-                return;
-            }
-            sleep(Duration::from_secs(10)).await;
-        }
-    });
+    while agent.put("/v1/agent/service/register", &service.to_string()).await != 200 || !agent.look_up(WATCHED).await {
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 impl Bench {
@@ -128,18 +123,15 @@ impl Bench {
 
     async fn cold_start(&mut self) -> Result<()> {
         let started = Instant::now();
-        for (number, agent) in self.agents.iter_mut().enumerate() {
-            start(agent, number);
-        }
         self.fleet.announce(None).await?;
+        let starts = stream::iter(self.agents.iter_mut().enumerate()).map(|(number, agent)| start(agent, number));
+        starts.buffer_unordered(CONCURRENT_STARTS).count().await;
         show("cold start, to all instances in the catalog, s", self.all_in_catalog(started).await?);
-        let lookups = stream::iter(&self.agents).map(|agent| agent.look_up(WATCHED));
-        lookups.buffer_unordered(CONCURRENT_REQUESTS).count().await;
         self.change_health(started).await.map(drop)
     }
 
     async fn rest(&mut self, idle: Usage) -> Result<()> {
-        sleep(SPAN).await;
+        sleep(SPAN / 2).await;
         let usage = measure(&self.servers, sleep(SPAN)).await?;
         let count = self.agents.len() as f64;
         show("at rest: CPU of the three servers, ms a second", per_second(usage.cpu));
@@ -165,9 +157,8 @@ impl Bench {
             for number in (1..agents.len()).cycle().take((SPAN * RESTARTS_PER_SECOND).as_secs() as usize) {
                 ticks.tick().await;
                 agents[number] = fleet.agent(number, &tokens[number])?;
-                start(&mut agents[number], number);
                 fleet.announce(Some(number)).await?;
-                agents[number].look_up(WATCHED).await;
+                start(&mut agents[number], number).await;
             }
             Ok(())
         };

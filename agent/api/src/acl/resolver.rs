@@ -293,9 +293,13 @@ impl TokenResolver {
         (caller.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(caller)
     }
 
-    /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile.
-    pub(crate) fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant) {
-        if let Some((_, at)) = write(&self.cache).callers.get_mut(secret).filter(|(_, at)| *at >= unchanged_since) {
+    /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile,
+    /// unless that has expired by the server's date.
+    pub(crate) fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant, server_ms: u64) {
+        if let Some((caller, at)) = write(&self.cache).callers.get_mut(secret)
+            && *at >= unchanged_since
+            && caller.expires_ms.is_none_or(|end| server_ms < end)
+        {
             *at = confirmed.max(*at);
         }
     }

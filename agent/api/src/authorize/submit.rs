@@ -5,7 +5,7 @@ use crate::acl::{self, Permissions};
 use crate::call::Consistency;
 use crate::forward::{
     CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write,
-    servers_for_own_write, try_each, with_retries,
+    servers_for_own_write, servers_from_home, try_each, with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::rpc::{Failed, Submission, Submitted};
@@ -15,6 +15,9 @@ use lictor_core::effect::PushResult;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const COORDINATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// On whose behalf a command is submitted.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,10 @@ pub async fn submit<H: Host>(
     let attempt = async || {
         let attempt = if host.facts().config.server {
             submit_once(host, &command, submitter, 0, until).await
+        } else if matches!(command, Command::Coordinate(_)) {
+            // It is frequent, and so is sent without a probe. It may be lost, but must not delay other writes for long.
+            let deadline = host.now() + COORDINATE_TIMEOUT;
+            forward(host, servers_from_home(host), &command, submitter, 0, deadline).await
         } else {
             forward(host, servers_for_own_write(host).await, &command, submitter, 0, until).await
         };

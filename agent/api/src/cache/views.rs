@@ -247,12 +247,10 @@ async fn next_change<H: Host>(
 ) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
     let acl = host.speakers().config();
-    let timeout = match subscription {
-        // Watches that began together must not all end together.
-        Some(_) => REEVALUATE + host.rng().span(REEVALUATE),
-        None if acl.enabled => acl.ttl.max(REEVALUATE_MIN),
-        None => REEVALUATE,
-    };
+    // Heartbeats notice changed ACLs, but not that the token of a prepared query has expired.
+    let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));
+    // Watches that began together must not all end together.
+    let timeout = if needs_ttl { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE + host.rng().span(REEVALUATE) };
     let current_permissions = || authorize::permissions_for_scope(host, &host.view(), scope, token);
     while host.view().caught_up {
         let Ok(permissions) = current_permissions() else {

@@ -1,7 +1,10 @@
 //! Forwards a client agent's request, and decides whether to trust the response of a server that has lost its leader.
 
 use crate::call::Reply;
-use crate::forward::{RequestContext, Wait, forward_to, servers, servers_from_home, servers_from_leader, try_each};
+use crate::forward::{
+    RequestContext, Wait, forward_to, is_in_large_cluster, servers, servers_from, servers_from_home,
+    servers_from_leader, try_each,
+};
 use crate::host::{Attempt, Host};
 use crate::http::acl::token_error;
 use crate::http::meta::{CUT_OFF_AGE, LAST_CONTACT, ResponseMeta};
@@ -9,7 +12,6 @@ use crate::http::route::Permission;
 use crate::http::wan::is_datacenter_unreachable;
 use crate::rpc::Failed;
 use crate::{authorize, wan};
-use lictor_base::backoff::stretch;
 use lictor_base::sync::lock;
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
@@ -81,7 +83,7 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
     let local = || match any_server {
         false => servers_from_leader(host),
         // Many agents spread the load by themselves, and each then needs fewer connections.
-        true if stretch(host.local().members.len()) > 1 => servers_from_home(host),
+        true if is_in_large_cluster(host) => servers_from(host, servers_from_home(host).first().copied()),
         true => servers(host),
     };
     let result =

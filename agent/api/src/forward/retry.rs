@@ -184,6 +184,10 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
             Decision::Retry(delay) => stretched(host, delay).saturating_sub(host.now().since(retry.attempt_start)),
         };
         host.pause(delay.min(retry.hold_until.since(host.now())), leadership).await;
+        if hops > 0 && host.now() > retry.hold_until + SERVER_HOLD {
+            // This process was paused, and the origin may have sent newer writes elsewhere since.
+            return Err(Unserved::NoLeader);
+        }
         retry.begin_attempt(host.now(), host.leadership() != leadership);
     }
 }

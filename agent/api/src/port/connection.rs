@@ -96,6 +96,11 @@ impl PeerConnection {
         Ok(())
     }
 
+    /// Allows another subscription, since the last one was refused before it began.
+    pub fn cancel_subscription(&self) {
+        self.subscribed.store(false, Ordering::Relaxed);
+    }
+
     pub fn set_lineage(&self, lineage: Lineage) {
         let _ = self.lineage.set(lineage);
     }

@@ -12,8 +12,6 @@ use std::task::Poll;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How late the next heartbeat may be before the last one is outdated. A slow server must not cause more requests.
-const HEARTBEAT_GRACE: Duration = Duration::from_secs(4);
 /// An agent with more writes than this in a second sends the others to the leader itself.
 const WRITES_PER_SECOND: u32 = 16;
 
@@ -31,8 +29,12 @@ struct State {
     /// The live servers when one was last assigned, in order.
     servers: Vec<SocketAddr>,
     assigned: Option<SocketAddr>,
+    /// The server to which the agent is subscribed, or has last tried to subscribe.
+    current: Option<SocketAddr>,
     heartbeat: Option<Heartbeat>,
     is_heartbeat_unread: bool,
+    /// The server that has last reported its state, and when a leader had confirmed that.
+    confirmation: Option<(SocketAddr, Instant)>,
     /// The start of the current second, and the writes in it.
     writes: (Instant, u32),
 }
@@ -42,8 +44,6 @@ struct State {
 pub(crate) struct Heartbeat {
     pub(crate) server: SocketAddr,
     pub(crate) requested: Instant,
-    /// The time until the next one.
-    pub(crate) interval: Duration,
     pub(crate) registration: Registration,
     /// `None` from an earlier release.
     pub(crate) status: Option<Arc<HomeStatus>>,
@@ -71,30 +71,48 @@ impl Home {
         state.assigned
     }
 
+    pub(crate) fn current(&self) -> Option<SocketAddr> {
+        lock(&self.state).current
+    }
+
+    pub(crate) fn set_current(&self, server: SocketAddr) {
+        lock(&self.state).current = Some(server);
+    }
+
     /// `None` when the subscription has ended, or its server has no leader.
     pub(crate) fn set_heartbeat(&self, heartbeat: Option<Heartbeat>) {
         let mut state = lock(&self.state);
+        if let Some(Heartbeat { server, requested, registration, .. }) = heartbeat {
+            state.confirmation = Some((server, requested - registration.stamp.age));
+        }
+        state.is_heartbeat_unread = heartbeat.is_some();
         state.heartbeat = heartbeat;
-        state.is_heartbeat_unread = true;
         drop(state);
         self.heartbeat_reader.wake();
     }
 
-    /// The last heartbeat, unless the next one is overdue.
-    pub(crate) fn heartbeat(&self, now: Instant) -> Option<Heartbeat> {
-        let is_current = |heartbeat: &Heartbeat| now.since(heartbeat.requested) < heartbeat.interval + HEARTBEAT_GRACE;
-        lock(&self.state).heartbeat.clone().filter(is_current)
+    /// The last heartbeat. The subscription ends if the next one is overdue.
+    pub(crate) fn heartbeat(&self) -> Option<Heartbeat> {
+        lock(&self.state).heartbeat.clone()
     }
 
     /// Waits for the next heartbeat. Only one task may do so.
-    pub(crate) async fn next_heartbeat(&self) -> Heartbeat {
+    pub(crate) async fn next_heartbeat(&self) {
         std::future::poll_fn(|context| {
             self.heartbeat_reader.register(context.waker());
-            let mut state = lock(&self.state);
-            let is_unread = std::mem::take(&mut state.is_heartbeat_unread);
-            state.heartbeat.clone().filter(|_| is_unread).map_or(Poll::Pending, Poll::Ready)
+            let is_unread = std::mem::take(&mut lock(&self.state).is_heartbeat_unread);
+            if is_unread { Poll::Ready(()) } else { Poll::Pending }
         })
-        .await
+        .await;
+    }
+
+    pub(crate) fn note_confirmation(&self, server: SocketAddr, confirmed: Instant) {
+        lock(&self.state).confirmation = Some((server, confirmed));
+    }
+
+    /// Whether this server is known to have been in contact with a leader since then.
+    pub(crate) fn is_confirmed_since(&self, server: SocketAddr, since: Instant) -> bool {
+        lock(&self.state).confirmation.is_some_and(|(last, confirmed)| last == server && confirmed >= since)
     }
 
     /// Counts a write of this agent. Returns whether there are so many that a connection to the leader is worth it.

@@ -31,6 +31,7 @@ use server_views::ServerViews;
 use servers::KnownServers;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
 #[derive(Debug)]
@@ -100,6 +101,11 @@ impl State {
     #[must_use]
     pub fn with_bridge(self, transport: impl bridge::Transport + 'static) -> Self {
         Self { bridge: Some(bridge::BridgeState::new(Box::new(transport))), ..self }
+    }
+
+    /// The delay for an agent's retries: this server's own, or else that of a leader to which it forwards.
+    pub fn retry_after(&self, now: Instant) -> Option<Duration> {
+        self.admission.retry_after(now).or_else(|| self.servers.retry_after(now))
     }
 
     pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {

@@ -21,6 +21,13 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 /// How long a server without a leader is tried last, since it would hold requests that another may serve.
 const POSTPONE_FOR: Duration = Duration::from_secs(30);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// With more members, the handshakes of all agents at once would keep the servers busy for seconds.
+pub(crate) const VERY_LARGE_CLUSTER: usize = 1024;
+/// In such a cluster, each further failure in a row adds this to the time over which agents spread their next dial.
+const DIAL_SPREAD_PER_MEMBER: Duration = Duration::from_millis(1);
+const DIAL_SPREAD_STEPS_MAX: u32 = 4;
+/// How much longer a client agent waits for its home server, for each member of the cluster.
+const PATIENCE_PER_MEMBER: Duration = Duration::from_micros(400);
 /// The longest delay that a server may name.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
@@ -40,8 +47,6 @@ struct State {
     /// Servers that respond although gossip lists them as failed.
     reachable: Vec<SocketAddr>,
     leader: Option<SocketAddr>,
-    /// The server that has responded last, and when.
-    last_response: Option<(SocketAddr, Instant)>,
     /// When the leader was first chosen for a request after its last response.
     silent_since: Option<Instant>,
     /// A presumed leader that did not respond, and when.
@@ -50,8 +55,27 @@ struct State {
     unhelpful: BTreeMap<SocketAddr, Instant>,
     /// The servers to which the last connection failed, and when the next may be opened.
     unreachable: BTreeMap<SocketAddr, (Instant, Backoff)>,
+    /// The connections to any server that have failed since one has last responded.
+    dial_failures: u32,
+    /// No connection is opened before then; `None` if the next attempt chooses the time.
+    next_dial: Option<Instant>,
     /// The delay that an overloaded server has named, and when.
     retry_after: Option<(Duration, Instant)>,
+}
+
+impl State {
+    /// A random delay for an agent that reaches no server, like all others after an outage.
+    fn dial_spread(&self, rng: &mut Rng) -> Duration {
+        let members = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+        let steps = self.dial_failures.saturating_sub(1).min(DIAL_SPREAD_STEPS_MAX);
+        let is_very_large = self.members.len() > VERY_LARGE_CLUSTER;
+        if is_very_large { rng.span(DIAL_SPREAD_PER_MEMBER * members * steps) } else { Duration::ZERO }
+    }
+
+    const fn note_success(&mut self) {
+        self.dial_failures = 0;
+        self.next_dial = None;
+    }
 }
 
 impl KnownServers {
@@ -61,7 +85,8 @@ impl KnownServers {
         if !Arc::ptr_eq(&state.members, members) {
             let addresses = lictor_core::server::rpc_addresses(members, datacenter);
             if addresses != state.addresses {
-                // A server that has returned is tried at once.
+                // A server that has returned is tried at once, unless a whole fleet would do so.
+                state.next_dial = None;
                 state.unreachable.clear();
                 state.unhelpful.clear();
             }
@@ -70,6 +95,12 @@ impl KnownServers {
         }
         let others = state.reachable.iter().filter(|server| !state.addresses.contains(server));
         state.addresses.iter().chain(others).copied().collect()
+    }
+
+    /// What a client agent adds to the timeouts of its handshakes and its own requests. In a large cluster, a slow
+    /// server is more likely busy than gone, and the work for all agents that give up is wasted.
+    pub fn patience(&self) -> Duration {
+        PATIENCE_PER_MEMBER * u32::try_from(self.lock().members.len()).unwrap_or(u32::MAX)
     }
 
     /// The agent's cluster, once it has one.
@@ -104,7 +135,7 @@ impl KnownServers {
             Some(_) => state.unhelpful.remove(&server),
             None => state.unhelpful.insert(server, now),
         };
-        state.last_response = Some((server, now));
+        state.note_success();
         state.failed.take_if(|(failed, _)| *failed == server);
         if state.leader == Some(server) || leader.is_some_and(|leader| Some(leader) != state.leader) {
             state.silent_since = None;
@@ -113,10 +144,6 @@ impl KnownServers {
         if leader.is_some() || state.leader == Some(server) {
             state.leader = leader;
         }
-    }
-
-    pub(crate) fn has_responded_since(&self, server: SocketAddr, since: Instant) -> bool {
-        self.lock().last_response.is_some_and(|(last, at)| last == server && at >= since)
     }
 
     /// Whether the last connection to this server has failed.
@@ -148,19 +175,26 @@ impl KnownServers {
     }
 
     /// Whether a client agent may open a connection now. All its requests share one backoff for each server.
-    pub fn may_connect(&self, server: SocketAddr, now: Instant) -> bool {
-        self.lock().unreachable.get(&server).is_none_or(|(next, _)| now >= *next)
+    pub fn may_connect(&self, server: SocketAddr, now: Instant, rng: &mut Rng) -> bool {
+        let mut state = self.lock();
+        let next_dial = state.next_dial.unwrap_or_else(|| now + state.dial_spread(rng));
+        state.next_dial = Some(next_dial);
+        now >= next_dial && state.unreachable.get(&server).is_none_or(|(next, _)| now >= *next)
     }
 
     pub fn connect_failed(&self, server: SocketAddr, now: Instant, rng: &mut Rng) {
         let mut state = self.lock();
+        state.dial_failures = state.dial_failures.saturating_add(1);
+        state.next_dial = Some(now + state.dial_spread(rng));
         let members = state.members.len();
         let (next, backoff) = state.unreachable.entry(server).or_insert((now, RECONNECT));
         *next = now + backoff.stretched_delay(members, rng);
     }
 
     pub fn connected(&self, server: SocketAddr) {
-        self.lock().unreachable.remove(&server);
+        let mut state = self.lock();
+        state.note_success();
+        state.unreachable.remove(&server);
     }
 
     /// Notes that a server did not respond.
@@ -262,14 +296,39 @@ mod tests {
         let mut attempts = 0;
         for ms in 0..10_000 {
             let now = Instant(0) + Duration::from_millis(ms);
-            if known.may_connect(server(1), now) {
+            if known.may_connect(server(1), now, &mut rng) {
                 attempts += 1;
                 known.connect_failed(server(1), now, &mut rng);
             }
         }
         assert!((14..=25).contains(&attempts), "{attempts}");
-        assert!(known.may_connect(server(2), Instant(0)));
+        assert!(known.may_connect(server(2), Instant(0), &mut rng));
         known.connected(server(1));
-        assert!(known.may_connect(server(1), Instant(0)));
+        assert!(known.may_connect(server(1), Instant(0), &mut rng));
+    }
+
+    #[test]
+    fn a_very_large_fleet_spreads_its_dials_after_an_outage() {
+        let member = Member {
+            id: uuid::Uuid::nil(),
+            name: "agent".into(),
+            address: server(1),
+            status: lictor_gossip::MemberStatus::Alive,
+            tags: Arc::default(),
+        };
+        let members: Arc<[Member]> = vec![member; 10_000].into();
+        let mut rng = Rng::new(1);
+        let mut dials_within = |failures, seconds| {
+            let may_dial = |_: &u32| {
+                let known = KnownServers::default();
+                known.addresses(&members, "dc1");
+                (0..failures).for_each(|_| known.connect_failed(server(1), Instant(0), &mut rng));
+                known.may_connect(server(2), Instant(0) + Duration::from_secs(seconds), &mut rng)
+            };
+            (0..100).filter(may_dial).count()
+        };
+        assert_eq!(dials_within(1, 0), 100, "one server has failed");
+        assert!((10..40).contains(&dials_within(9, 10)));
+        assert_eq!(dials_within(9, 40), 100);
     }
 }

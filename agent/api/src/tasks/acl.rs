@@ -70,7 +70,7 @@ async fn delete_expired<H: Host>(host: &H) {
             let writes: Vec<_> = batch.iter().filter(is_due).filter(is_stored).map(delete).collect();
             join_all(writes).await;
         }
-        sleep(host, EXPIRY_INTERVAL).await;
+        sleep(host, host.now().until_tick(EXPIRY_INTERVAL)).await;
     }
 }
 

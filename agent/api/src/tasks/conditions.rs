@@ -21,7 +21,6 @@ use crate::rpc::Failed;
 use crate::rpc::status::{Digest, ServerStatus};
 use crate::wan;
 use futures_util::future::{join, join_all};
-use lictor_base::backoff::stretch;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
@@ -305,7 +304,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
 /// Makes a client agent in a large cluster wait for a random time.
 async fn spread<H: Host>(host: &H) {
     let members = host.local().members.len();
-    if !host.facts().config.server && stretch(members) > 1 {
+    if forward::is_in_large_cluster(host) {
         let window = SPREAD_MAX.min(SPREAD_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX));
         sleep(host, host.rng().span(window)).await;
     }

@@ -52,7 +52,7 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
     if forward::follows_log(host) {
         return monitors::protected(host, Some(&host.facts().node_name));
     }
-    let heartbeat = host.state().and_then(|state| state.home.heartbeat(host.now()));
+    let heartbeat = host.state().and_then(|state| state.home.heartbeat());
     if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status?.protected.clone()) {
         return Some(protected);
     }

@@ -6,12 +6,11 @@
 use super::dependencies::Dependencies;
 use crate::cache::views;
 use crate::call::AgentAction;
+use crate::forward;
 use crate::host::{ClusterMember, Host, unless};
-use crate::rpc::views::{REGISTRATION, Registration};
+use crate::rpc::views::Registration;
 use crate::state::cache::{Position, Relation};
 use crate::state::home::Heartbeat;
-use crate::{forward, rpc};
-use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_core::server::rpc_addresses;
 use lictor_core::server::tags::ServerTags;
@@ -24,8 +23,6 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Lengthens the interval in large clusters: all agents together poll at most 500 times a second.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
-/// How late a heartbeat may be before a poll takes its place.
-const HEARTBEAT_GRACE: Duration = Duration::from_millis(250);
 /// Maximum number of failed servers that one poll tries.
 const FAILED_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_millis(900);
@@ -34,15 +31,14 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let Some(state) = host.state() else { return };
     // While gossip lists the servers as failed, only a poll finds those that respond.
     let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
-    let mut heartbeat: Option<Heartbeat> = None;
     let mut position = Position::default();
     let mut node = None;
     let mut first_poll = None;
     let mut is_new = true;
     loop {
         let leadership = host.leadership();
-        let (requested, registration) = match heartbeat.as_ref().filter(|one| is_alive(one.server)) {
-            Some(&Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
+        let (requested, registration) = match state.home.heartbeat().filter(|one| is_alive(one.server)) {
+            Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
             None => (host.now(), poll(host, &position).await),
         };
         state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
@@ -69,9 +65,8 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             }
         }
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        let next_heartbeat = heartbeat.map(|last| last.interval + HEARTBEAT_GRACE).unwrap_or_default();
-        let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members).max(next_heartbeat);
-        heartbeat = unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
+        let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members);
+        unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
     }
 }
 
@@ -113,5 +108,5 @@ fn failed_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
 }
 
 async fn request<H: Host>(host: &H, server: SocketAddr) -> Option<Registration> {
-    rpc::decode(&host.request(server, REGISTRATION, Bytes::new(), TIMEOUT).await.ok()??).ok()
+    forward::request_registration(host, server, TIMEOUT).await.ok()?
 }

@@ -67,7 +67,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
     let config = &host.facts().config;
     loop {
         let earlier = host.view().store.shared_index().0;
-        sleep(host, INTERVAL).await;
+        sleep(host, host.now().until_tick(INTERVAL)).await;
         let is_primary = host.view().leading && primary(config, &host.view().store) == config.datacenter;
         let Findings { secondaries, problems } = if is_primary {
             examine(host, state.federation().status(host.now()), earlier).await

@@ -6,10 +6,9 @@ mod heartbeats;
 use self::heartbeats::HeartbeatReader;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
-use crate::rpc::views::{Content, Duplex, REGISTRATION, Registration, Request, Update};
-use crate::rpc::{self, BEAT, Failed};
+use crate::rpc::views::{Content, Duplex, Registration, Request, Update};
+use crate::rpc::{BEAT, Failed};
 use crate::state::cache::ClientCache;
-use bytes::Bytes;
 use futures_util::future::{Either, join, select};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
@@ -26,6 +25,10 @@ const RETURN_MAX: Duration = Duration::from_secs(300);
 const RETURN_PER_MEMBER: Duration = Duration::from_millis(5);
 /// The delays between two searches for a better server, while this one has no leader.
 const SEARCH: Backoff = Backoff::new(BEAT, Duration::from_secs(5));
+/// In a large cluster, the first search is spread over this time, since it costs each agent handshakes.
+const SEARCH_SPREAD_PER_MEMBER: Duration = Duration::from_millis(2);
+/// How often an agent in a large cluster tries a server that is not ready, before it tries the others too.
+const PATIENT_ATTEMPTS: u32 = 4;
 /// How long another server may take to report its age.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long a server may take to respond to the first heartbeat.
@@ -35,6 +38,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(4);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
 const RECONNECT_JITTER: Duration = Duration::from_millis(250);
+const RECONNECT_JITTER_PER_MEMBER: Duration = Duration::from_micros(500);
 /// Delay when the servers are of a release without subscriptions.
 const RETRY_UNSUPPORTED: Duration = Duration::from_secs(60);
 /// How often the cache is persisted while its rows change.
@@ -67,6 +71,8 @@ struct Connection<S> {
 enum ConnectError {
     Unreachable,
     Unsupported,
+    /// The first server that responds has refused, and the others were not tried.
+    NotReady,
 }
 
 pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
@@ -76,20 +82,24 @@ pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
 async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     let mut better_server = None;
+    let mut attempts = 0_u32;
     loop {
         let leadership = host.leadership();
         let started = host.now();
         let token = cache.token(host);
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
-        let connection = connect(host, cache, &token, better_server.take()).await;
+        let is_patient = attempts < PATIENT_ATTEMPTS && forward::is_in_large_cluster(host);
+        let connection = connect(host, cache, &token, better_server.take(), is_patient).await;
+        attempts = if matches!(connection, Err(ConnectError::NotReady)) { attempts + 1 } else { 0 };
         cache.lock().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
         match connection {
             Ok(connection) => {
                 better_server = stay_subscribed(host, cache, connection).await;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
-                    sleep(host, host.rng().span(forward::stretched(host, RECONNECT_JITTER))).await;
+                    let jitter = RECONNECT_JITTER.max(RECONNECT_JITTER_PER_MEMBER * members(host));
+                    sleep(host, host.rng().span(jitter)).await;
                     continue;
                 }
             }
@@ -97,7 +107,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
                 cache.lock().follow_none();
                 host.pause(RETRY_UNSUPPORTED, leadership).await;
             }
-            Err(ConnectError::Unreachable) => {}
+            Err(ConnectError::Unreachable | ConnectError::NotReady) => {}
         }
         host.pause(forward::retry_delay(host, backoff.delay(&mut host.rng())), leadership).await;
     }
@@ -112,17 +122,27 @@ async fn stay_subscribed<H: Subscriber>(
     let better_server = loop {
         let server = connection.server;
         cache.lock().server = Some(server);
+        set_home(host, server);
         // Boxed, since both are large.
         let updates = Box::pin(receive_updates(host, cache, connection));
         match select(updates, Box::pin(return_home(host, cache, server))).await {
-            // Whatever ends it, the remedy is another subscription.
-            Either::Left((better_server, _)) => break better_server.unwrap_or(None),
+            Either::Left((Ok(better_server), _)) => break better_server,
+            Either::Left((Err(_), _)) => {
+                if let Some(state) = host.state() {
+                    state.servers().unserved(server, host.now());
+                }
+                break None;
+            }
             Either::Right((successor, _)) => connection = successor,
         }
     };
     cache.lock().server = None;
     if let Some(state) = host.state() {
         state.home.set_heartbeat(None);
+    }
+    // Requests that come before the next subscription already go to its server.
+    if let Some(next) = candidates(host, better_server).first() {
+        set_home(host, *next);
     }
     better_server
 }
@@ -133,8 +153,7 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
     loop {
         let leadership = host.leadership();
         let assigned = forward::assigned_server(host, &forward::servers(host)).filter(|server| *server != current);
-        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * members);
+        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * members(host));
         host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership).await;
         if host.leadership() != leadership {
             backoff = RETURN;
@@ -147,21 +166,35 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
     }
 }
 
+/// The servers in the order in which they are tried: the assigned one first, unless it has just failed.
+fn candidates<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<SocketAddr> {
+    let mut servers = forward::servers(host);
+    let assigned = forward::assigned_server(host, &servers);
+    let current = host.state().and_then(|state| state.home.current());
+    servers.sort_by_key(|server| (Some(*server) != assigned, Some(*server) != current));
+    if let Some(state) = host.state() {
+        state.servers().postpone_unhelpful(&mut servers, host.now());
+    }
+    servers.sort_by_key(|server| Some(*server) != first);
+    servers
+}
+
 /// Subscribes to the first server that responds.
 async fn connect<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     token: &str,
     first: Option<SocketAddr>,
+    is_patient: bool,
 ) -> Result<Connection<H::Stream>, ConnectError> {
     let mut error = ConnectError::Unreachable;
     let cluster = lineage(host);
-    let mut servers = forward::servers_from_home(host);
-    servers.sort_by_key(|server| Some(*server) != first);
-    for server in servers {
+    for server in candidates(host, first) {
+        set_home(host, server);
         match open(host, cache, server, cluster, token).await {
             Ok(Some(connection)) => return Ok(connection),
             Ok(None) => error = ConnectError::Unsupported,
+            Err(Failed::Refused(_)) if is_patient => return Err(ConnectError::NotReady),
             Err(_) => {}
         }
     }
@@ -173,13 +206,33 @@ async fn connect<H: Subscriber>(
 async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
     let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
     for server in forward::servers(host).into_iter().filter(|server| *server != own) {
-        let Ok(response) = host.request(server, REGISTRATION, Bytes::new(), SEARCH_TIMEOUT).await else { continue };
+        let Ok(response) = forward::request_registration(host, server, SEARCH_TIMEOUT).await else { continue };
         // A server of an earlier release shows its age only to a subscriber.
-        if response.is_none_or(|response| rpc::decode(&response).is_ok_and(is_better)) {
+        if response.is_none_or(is_better) {
             return Some(server);
         }
     }
     None
+}
+
+fn members<H: Host>(host: &H) -> u32 {
+    u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
+}
+
+fn patience<H: Host>(host: &H) -> Duration {
+    host.state().map(|state| state.servers().patience()).unwrap_or_default()
+}
+
+/// Has the agent's own requests go to this server.
+fn set_home<H: Host>(host: &H, server: SocketAddr) {
+    if let Some(state) = host.state() {
+        state.home.set_current(server);
+    }
+}
+
+fn first_search<H: Host>(host: &H) -> Instant {
+    let members = if forward::is_in_large_cluster(host) { members(host) } else { 0 };
+    host.now() + host.rng().span(SEARCH_SPREAD_PER_MEMBER * members)
 }
 
 fn lineage<H: Host>(host: &H) -> Option<Lineage> {
@@ -193,10 +246,12 @@ async fn open<H: Subscriber>(
     cluster: Option<Lineage>,
     token: &str,
 ) -> Result<Option<Connection<H::Stream>>, Failed> {
+    // A subscription that a server ends because it has not caught up would cost the connection.
+    forward::request_registration(host, server, CONNECT_TIMEOUT).await?;
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
-    let timeout = sleep(host, forward::stretched(host, CONNECT_TIMEOUT));
+    let timeout = sleep(host, CONNECT_TIMEOUT + patience(host));
     let (greeting, _) = unless(timeout, stream.receive()).await.ok_or(Failed::Lost)??;
     let greeting = heartbeats::for_cache(greeting);
     if cache.lock().awaits_restore(&greeting, host.now()) {
@@ -212,23 +267,23 @@ async fn receive_updates<H: Subscriber>(
     cache: &ClientCache,
     Connection { server, mut stream, token, mut age, cluster }: Connection<H::Stream>,
 ) -> Result<Option<SocketAddr>, Failed> {
-    let started = host.now();
     let mut search_backoff = SEARCH;
-    let mut next_search = started;
+    let mut next_search = None;
     let mut heartbeats = HeartbeatReader::new(server);
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
-    let mut deadline = started;
+    let mut deadline = host.now();
     let mut buffered = 0;
     while host.speakers().secret_for_dns() == token {
         if age < OUTDATED_AFTER {
             search_backoff = SEARCH;
-        } else if in_flight.is_none() && host.now() >= next_search {
+            next_search = None;
+        } else if in_flight.is_none() && host.now() >= *next_search.get_or_insert_with(|| first_search(host)) {
             if let Some(better) = find_better_server(host, server, age).await {
                 return Ok(Some(better));
             }
-            next_search = host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng()));
+            next_search = Some(host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng())));
         }
         let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
@@ -245,7 +300,7 @@ async fn receive_updates<H: Subscriber>(
             } else if !is_arriving {
                 return Err(Failed::Lost);
             }
-            deadline = host.now() + SILENCE_MAX;
+            deadline = host.now() + SILENCE_MAX + patience(host);
         }
         let interrupt = unless(cache.next_change(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
@@ -265,7 +320,7 @@ async fn receive_updates<H: Subscriber>(
             in_flight = None;
             deadline = Instant(request) + heartbeats.interval();
         } else if in_flight.is_some() {
-            deadline = host.now() + SILENCE_MAX;
+            deadline = host.now() + SILENCE_MAX + patience(host);
         }
         if abandons_watches || cache.lock().has_many_abandoned_watches() {
             break;

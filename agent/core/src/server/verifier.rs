@@ -23,6 +23,8 @@ use uuid::Uuid;
 
 /// Interval between two reports to each peer.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while there is a leader, and no server reports a problem.
+const STEADY_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer whose last report is older counts as absent.
 const ABSENT_AFTER: Duration = Duration::from_secs(3);
 /// How long a diverged server keeps running, so that its disk and its peers learn of it.
@@ -101,6 +103,13 @@ impl Verifier {
         }
     }
 
+    fn is_all_intact(&self) -> bool {
+        let is_intact = |peer: &PeerState| {
+            peer.report.integrity == Integrity::Intact && peer.conflict.is_none() && peer.agrees != Some(false)
+        };
+        self.integrity == Integrity::Intact && self.peers.values().all(is_intact)
+    }
+
     pub(super) const fn report_now(&mut self) {
         self.next_report = Instant(0);
     }
@@ -171,7 +180,8 @@ impl Verifier {
             }
             self.schedule_digest(replica, now);
             self.send_reports(cluster, replica, effects);
-            self.next_report = now + REPORT_INTERVAL;
+            let is_steady = replica.serves() && self.is_all_intact();
+            self.next_report = now + if is_steady { STEADY_REPORT_INTERVAL } else { REPORT_INTERVAL };
         }
         if self.exit_at.is_some_and(|at| now >= at) { Err(DivergenceError::Outvoted) } else { Ok(()) }
     }

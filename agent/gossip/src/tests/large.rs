@@ -213,3 +213,17 @@ fn a_long_list_is_encoded_and_decoded_in_jobs_and_arrives_whole() {
     }
     assert_eq!(other.members().len(), 3002);
 }
+
+#[test]
+fn a_list_that_took_long_to_decode_is_merged() {
+    let (mut member, _) = joined(100);
+    member.offload_lists();
+    let now = NOW + Duration::from_secs(1);
+    let state = PushPull { from: test_identity(1), rows: (1..=3000).map(row).collect(), ..member.local_state(now) };
+    let request = Request::PushPull { target: member.me().id, state };
+    let body = member.seal.wrap(Kind::Request, &wire::write(&Numbered { number: 1, content: request }));
+    member.accept(now, 1, body.into());
+    let job = member.take_jobs().pop().expect("the decoding");
+    member.finish_job(now + Duration::from_millis(50), job.run());
+    assert!(member.members().len() > SLICE_ROWS);
+}

@@ -62,6 +62,7 @@ impl StateMachineBuilder<'_> {
         let tags = agent::own_tags(self.facts, role);
         let mut gossip = Gossip::new(settings, member, name, tags, self.rng.split(), now)?;
         gossip.allow_plaintext(self.options.gossip_plaintext());
+        gossip.offload_lists();
         gossip.remember(now, self.peers.lineage, self.peers.addresses.clone(), self.peers.history.clone());
         Ok(gossip)
     }

@@ -4,7 +4,7 @@
 use super::anti_entropy;
 use super::dispatch::Dispatcher;
 use super::gossip::{self, PendingResponses, Pool};
-use super::hub::{self as hub_thread, Hub};
+use super::hub::Hub;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::net;
@@ -214,10 +214,7 @@ impl EffectRunner {
     /// The hub first: a client that has seen the new view must find the hub at least as new.
     fn publish(&self, view: Arc<View>, touched: lictor_catalog::Touched) {
         let replaced = touched.all;
-        // The hub takes a view that is only more recent when it wakes for another reason.
-        if replaced || !hub_thread::is_renewal(&self.handle.view.load(), &view) || view.is_outdated(clock::now()) {
-            self.hub.published(Arc::clone(&view), touched);
-        }
+        self.hub.published(Arc::clone(&view), touched);
         let old = self.handle.view.swap(Arc::clone(&view));
         if forward::leadership_differs(&old, &view) {
             self.handle.leadership.send_modify(|changes| *changes += 1);

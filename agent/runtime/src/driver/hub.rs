@@ -4,6 +4,7 @@ use crate::handle::Handle;
 use crate::limits::budget::Budget;
 use crate::os::clock;
 use crate::telemetry::meter::{Meter, Metric};
+use arc_swap::ArcSwapOption;
 use lictor_api::call::Read;
 use lictor_api::forward::leadership_differs;
 use lictor_api::hub::{self, Counters, Evaluated, Evaluation, Found, Full, Thresholds, Unheard, WaitId, Waiter};
@@ -33,10 +34,20 @@ enum Message {
     Stop,
 }
 
+/// Lets the thread sleep through views that are only more recent, of which an idle server publishes ten a second.
+#[derive(Debug, Default)]
+struct Renewals {
+    /// The view of the last message that the thread has handled.
+    handled: ArcSwapOption<View>,
+    /// A later one with the same content, which the thread takes when it wakes.
+    pending: ArcSwapOption<View>,
+}
+
 /// The handle to the hub's thread.
 #[derive(Debug)]
 pub struct Hub {
     messages: mpsc::Sender<Message>,
+    renewals: Arc<Renewals>,
     ids: AtomicU64,
     /// Unparked for messages that must not wait for the end of a [`IDLE_DELAY`].
     thread: Thread,
@@ -58,9 +69,12 @@ impl Hub {
             update_budget: Budget::default(),
             results: messages.clone(),
         });
-        let thread =
-            thread::Builder::new().name("hub".to_owned()).spawn(move || run(received, datacenter, &handle, workers))?;
-        Ok(Arc::new(Self { messages, ids: AtomicU64::new(1), thread: thread.thread().clone() }))
+        let renewals = Arc::<Renewals>::default();
+        let thread = thread::Builder::new().name("hub".to_owned()).spawn({
+            let renewals = Arc::clone(&renewals);
+            move || run(received, &renewals, datacenter, &handle, workers)
+        })?;
+        Ok(Arc::new(Self { messages, renewals, ids: AtomicU64::new(1), thread: thread.thread().clone() }))
     }
 
     /// Waits until the read's index is passed, or until `deadline`.
@@ -81,7 +95,16 @@ impl Hub {
 
     /// Passes a newer view to the hub.
     pub fn published(&self, view: Arc<View>, touched: Touched) {
-        let _ = self.messages.send(Message::Published(view, touched, clock::now()));
+        let now = clock::now();
+        let has_same_content =
+            |handled: &Arc<View>| handled.applied == view.applied && !leadership_differs(handled, &view);
+        let is_renewal = !touched.all && self.renewals.handled.load().as_ref().is_some_and(has_same_content);
+        // An outdated view makes the hub release its waiters.
+        if is_renewal && touched.watches.is_empty() && !view.is_outdated(now) {
+            self.renewals.pending.store(Some(view));
+        } else {
+            let _ = self.messages.send(Message::Published(view, touched, now));
+        }
     }
 
     /// Passes a newer local view to the hub.
@@ -177,12 +200,13 @@ impl Inbox {
     }
 }
 
-/// Whether a view differs from an earlier one only in the times of contact and the lease.
-pub(super) fn is_renewal(earlier: &View, view: &View) -> bool {
-    earlier.applied == view.applied && !leadership_differs(earlier, view)
-}
-
-fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, workers: Option<Workers>) {
+fn run(
+    messages: mpsc::Receiver<Message>,
+    renewals: &Renewals,
+    datacenter: String,
+    handle: &Handle,
+    workers: Option<Workers>,
+) {
     let mut inbox = Inbox { messages, next: None };
     let mut hub = match workers {
         Some(_) => hub::Hub::offloading(datacenter, Arc::default(), Thresholds::DEFAULT),
@@ -190,21 +214,17 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
     };
     let mut waiters: HashMap<WaitId, ResultSender> = HashMap::new();
     let mut answers = Vec::new();
-    let mut current: Option<Arc<View>> = None;
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
         let message = inbox.take(timeout);
         // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
         let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
         let was_idle = waiters.is_empty();
-        let latest = handle.view.load();
-        if let Some(current) =
-            current.as_mut().filter(|current| current.heard < latest.heard && is_renewal(current, &latest))
+        if renewals.pending.load().is_some()
+            && let Some(view) = renewals.pending.swap(None)
         {
-            *current = Arc::clone(&latest);
-            hub.published(Arc::clone(current), &Touched::default(), &mut answers);
+            hub.published(view, &Touched::default(), &mut answers);
         }
-        drop(latest);
         match message {
             Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
@@ -222,7 +242,7 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
                 waiters.remove(&id);
             }
             Ok(Message::Published(view, touched, since)) => {
-                current = Some(Arc::clone(&view));
+                renewals.handled.store(Some(Arc::clone(&view)));
                 hub.published(view, &touched, &mut answers);
                 if !answers.is_empty() {
                     handle.meter.took_each(Metric::ToWatchers, answers.len(), clock::now().since(since));

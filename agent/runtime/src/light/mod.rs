@@ -13,14 +13,11 @@ use self::responder::Responder;
 use lictor_config::Resolved;
 use lictor_core::server::tags::ServerTags;
 use lictor_gossip::{Lineage, Member, MemberStatus};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use uuid::Uuid;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
-
-/// The first of the loopback addresses from which the agents connect.
-const FIRST_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 254, 0, 1);
 
 /// What the light agents of one cluster have in common.
 pub struct Fleet {
@@ -87,7 +84,7 @@ impl Fleet {
         let mut config = Resolved { node_name: member.name.to_string(), ..self.config.clone() };
         config.acl.tokens.agent = token.to_owned().into();
         config.acl.tokens.default = token.to_owned().into();
-        config.addresses.bind = IpAddr::V4((FIRST_SOURCE.to_bits() + u32::try_from(number)?).into());
+        config.addresses.bind = Ipv4Addr::UNSPECIFIED.into();
         let agent = LightAgent::new(config, member.id, &self.shared)?;
         self.responder.start(&Member { tags: Arc::new(agent.tags()), ..member.clone() });
         agent.set_members(&self.members);

@@ -1,8 +1,11 @@
-//! Options of TCP sockets that not every system has.
+//! What not every system can do with sockets.
 
 use socket2::{Socket, TcpKeepalive};
 use std::io;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 /// Has the kernel probe an `idle` connection, and close one whose peer does not respond. This wakes no process.
 pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, probes: u32) -> io::Result<()> {
@@ -18,4 +21,18 @@ pub fn limit_unsent(socket: &Socket, bytes: u32) {
     let _ = socket.set_tcp_notsent_lowat(bytes);
     #[cfg(not(target_os = "linux"))]
     let _ = (socket, bytes);
+}
+
+/// A UDP socket on which another thread sends. tokio's own type would wake the runtime after each packet that is sent.
+pub(crate) struct PacketReceiver(AsyncFd<UdpSocket>);
+
+impl PacketReceiver {
+    #[expect(deprecated, reason = "its successor is unsafe, and a UdpSocket owns its descriptor")]
+    pub(crate) fn new(socket: tokio::net::UdpSocket) -> io::Result<Self> {
+        AsyncFd::with_interest(socket.into_std()?, Interest::READABLE).map(Self)
+    }
+
+    pub(crate) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.0.async_io(Interest::READABLE, |socket| socket.recv_from(buffer)).await
+    }
 }

@@ -37,7 +37,7 @@ impl Client {
 
 impl Feed {
     pub(super) async fn open(connection: ServerConnection, token: &str) -> Result<Self, Failed> {
-        let mut stream = ClientEnd::open(connection, PATH, token).await?;
+        let mut stream = ClientEnd::open(connection, PATH, token, TIMEOUT).await?;
         match tokio::time::timeout(TIMEOUT, stream.read()).await {
             Ok(Ok((News::Heard { ms }, _))) => Ok(Self { stream, behind: Duration::from_millis(ms) }),
             _ => Err(Failed::Lost),

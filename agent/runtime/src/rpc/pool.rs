@@ -4,6 +4,7 @@
 use super::client::Sender;
 use crate::limits::pacing::Pacer;
 use crate::os::clock;
+use lictor_api::rpc::views::HOME_SUBSCRIBE;
 use lictor_api::rpc::{Failed, Paths};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -79,6 +80,11 @@ fn is_usable(pooled: &PooledConnection) -> bool {
     }
 }
 
+/// Whether it leads to a server of an earlier release, whose status must still be polled.
+fn is_polled(pooled: &PooledConnection) -> bool {
+    matches!(pooled.get(), Some(Ok(connection)) if !connection.paths.serve(HOME_SUBSCRIBE) && is_usable(pooled))
+}
+
 impl ConnectionPool {
     /// A connection to this server with capacity for one more call.
     pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
@@ -116,7 +122,7 @@ impl ConnectionPool {
     /// Closes the connections that have had no call for `timeout`. Calls that are still open count as of now.
     pub(super) fn close_idle(&self, now: Instant, timeout: Duration) {
         lock(&self.0).retain(|_, connections| {
-            if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1) {
+            if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1 || is_polled(pooled)) {
                 connections.last_used = now;
             }
             now.since(connections.last_used) < timeout

@@ -38,12 +38,15 @@ pub struct ClientEnd {
 /// Keeps a connection in the pool for as long as its subscription lasts.
 struct PoolEntry {
     pool: Arc<ConnectionPool>,
-    pooled: PooledConnection,
+    /// `None` if it may stay there.
+    pooled: Option<PooledConnection>,
 }
 
 impl Drop for PoolEntry {
     fn drop(&mut self) {
-        self.pool.remove(&self.pooled);
+        if let Some(pooled) = &self.pooled {
+            self.pool.remove(pooled);
+        }
     }
 }
 
@@ -52,6 +55,7 @@ impl ClientEnd {
         mut connection: ServerConnection,
         path: &'static str,
         token: &str,
+        timeout: Duration,
     ) -> Result<Self, Failed> {
         let (requests, queue) = mpsc::channel(QUEUE);
         let body = QueueBody { first: Some(frame(&rpc::encode(&token))), queue, dequeued: Arc::default() };
@@ -59,7 +63,7 @@ impl ClientEnd {
             let response = post(&mut connection.sender, path, body.boxed_unsync()).await.or(Err(Failed::Lost))?;
             if response.status() == StatusCode::OK { Ok(response.into_body()) } else { Err(refusal(response).await) }
         };
-        let body = tokio::time::timeout(TIMEOUT, accepted).await.unwrap_or(Err(Failed::Lost))?;
+        let body = tokio::time::timeout(timeout, accepted).await.unwrap_or(Err(Failed::Lost))?;
         Ok(Self { requests, responses: FrameReader::new(body, CALL_MAX), connection, _pool_entry: None })
     }
 
@@ -113,17 +117,21 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
 impl Client {
     /// `None` if the server's release has no subscriptions.
     pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let entry = PoolEntry { pool: Arc::clone(&self.pool), pooled: self.pool.get(server, Class::Own) };
-        let connection = self.connected(&entry.pooled, server, Class::Own).await?;
+        let pooled = self.pool.get(server, Class::Own);
+        let connection = self.connected(&pooled, server, Class::Own).await?;
+        let timeout = TIMEOUT + self.patience(Class::Own);
+        let mut entry = PoolEntry { pool: Arc::clone(&self.pool), pooled: Some(pooled) };
         if connection.paths.serve(HOME_SUBSCRIBE) {
-            let stream = ClientEnd::open(connection, HOME_SUBSCRIBE, token).await?;
-            return Ok(Some(Stream::Subscribe(ClientEnd { _pool_entry: Some(entry), ..stream })));
+            let stream = ClientEnd::open(connection, HOME_SUBSCRIBE, token, timeout).await;
+            // A busy server must not get another handshake for each attempt.
+            entry.pooled.take_if(|_| matches!(stream, Err(Failed::Refused(_))));
+            return Ok(Some(Stream::Subscribe(ClientEnd { _pool_entry: Some(entry), ..stream? })));
         }
         // An earlier release would send large responses beside the heartbeats.
         drop(entry);
         let paths = [SUBSCRIBE, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
-            Some(Stream::Subscribe(ClientEnd::open(connection, path, token).await?))
+            Some(Stream::Subscribe(ClientEnd::open(connection, path, token, timeout).await?))
         } else if connection.paths.serve(follow::PATH) {
             Some(Stream::Follow(Feed::open(connection, token).await?.into()))
         } else {

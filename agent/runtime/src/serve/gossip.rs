@@ -5,6 +5,7 @@ use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::net::gossip::{TIMEOUT, read_body, read_length, write_frame};
 use crate::net::listener;
+use crate::os::socket::PacketReceiver;
 use crate::os::task;
 use crate::telemetry::meter::Metric;
 use bytes::Bytes;
@@ -35,10 +36,14 @@ pub async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
 }
 
 pub(crate) async fn receive_in(pool: Pool, socket: UdpSocket, handle: Arc<Handle>) {
+    let socket = match PacketReceiver::new(socket) {
+        Ok(socket) => socket,
+        Err(error) => return tracing::error!("gossip cannot receive packets: {error}"),
+    };
     let mut buffer = vec![0; PACKET_MAX];
     loop {
         // Such an error reports the closed port of another member; this socket still works.
-        let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
+        let Ok((length, from)) = socket.receive(&mut buffer).await else { continue };
         handle.meter.count(Metric::UdpReceived, length);
         let bytes = Bytes::copy_from_slice(&buffer[..length]);
         let _ = handle.mailbox.push(Lane::Gossip, pool.packet(from, bytes));

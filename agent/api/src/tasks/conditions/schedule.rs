@@ -5,15 +5,14 @@ use super::clock_skew;
 use crate::forward;
 use crate::host::Host;
 use crate::state::home::Heartbeat;
-use lictor_base::backoff::stretch;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Condition;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The time between two routine examinations: all agents together make two in a minute.
-const ROUTINE_PER_MEMBER: Duration = Duration::from_secs(30);
-const ROUTINE_MAX: Duration = Duration::from_secs(6 * 3600);
+/// The time between two routine examinations: all agents together make fewer than one in two seconds.
+const ROUTINE_PER_MEMBER: Duration = Duration::from_secs(2);
+const ROUTINE_MIN: Duration = Duration::from_secs(180);
 /// In a large cluster, the examinations after a change of the servers are spread over this time.
 const SPREAD_PER_MEMBER: Duration = Duration::from_millis(500);
 
@@ -33,7 +32,7 @@ fn members<H: Host>(host: &H) -> u32 {
 }
 
 fn heartbeat<H: Host>(host: &H) -> Option<Heartbeat> {
-    host.state()?.home.heartbeat(host.now()).filter(|heartbeat| heartbeat.status.is_some())
+    host.state()?.home.heartbeat().filter(|heartbeat| heartbeat.status.is_some())
 }
 
 impl Schedule {
@@ -49,7 +48,7 @@ impl Schedule {
 
     pub(super) fn record<H: Host>(&mut self, host: &H, has_problem: bool) {
         self.note_servers(host);
-        let interval = ROUTINE_MAX.min(ROUTINE_PER_MEMBER * members(host));
+        let interval = ROUTINE_MIN.max(ROUTINE_PER_MEMBER * members(host));
         self.next = Some(host.now() + interval + host.rng().span(interval / 2));
         self.has_problem = has_problem;
         self.skew = heartbeat(host).and_then(|heartbeat| clock_skew(&[heartbeat.ahead_ms]));
@@ -59,7 +58,7 @@ impl Schedule {
         let mut servers = forward::servers(host);
         servers.sort_unstable();
         if servers.iter().any(|server| !self.servers.contains(server)) {
-            let is_large = stretch(host.local().members.len()) > 1;
+            let is_large = forward::is_in_large_cluster(host);
             let window = if is_large { SPREAD_PER_MEMBER * members(host) } else { Duration::ZERO };
             let due = host.now() + host.rng().span(window);
             self.next = Some(self.next.map_or(due, |next| next.min(due)));

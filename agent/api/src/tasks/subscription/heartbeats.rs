@@ -52,12 +52,11 @@ impl HeartbeatReader {
         if let Some(status) = &status {
             ahead_ms = i128::from(host.unix_ms()) - i128::from(status.server.unix_ms);
             state.has_seen_leader.fetch_or(status.server.has_leader, Relaxed);
-            self.renew_tokens(host, update, status.acl_index);
+            self.renew_tokens(host, update, status);
         }
         state.home.set_heartbeat(Some(Heartbeat {
             server: self.server,
             requested: Instant(update.request),
-            interval: self.interval,
             registration: Registration { stamp: update.stamp, node },
             status,
             ahead_ms,
@@ -65,13 +64,13 @@ impl HeartbeatReader {
     }
 
     /// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.
-    fn renew_tokens<H: Host>(&mut self, host: &H, update: &Update, acl_index: Index) {
-        let version = (update.stamp.history, acl_index);
+    fn renew_tokens<H: Host>(&mut self, host: &H, update: &Update, status: &HomeStatus) {
+        let version = (update.stamp.history, status.acl_index);
         self.acls.take_if(|(known, _)| *known != version);
         let (_, unchanged_since) = *self.acls.get_or_insert_with(|| (version, host.now()));
         let resolver = host.speakers();
         for secret in [resolver.secret_for(""), resolver.secret_for_dns()] {
-            resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age);
+            resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age, status.server.unix_ms);
         }
     }
 }

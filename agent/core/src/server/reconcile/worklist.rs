@@ -43,6 +43,7 @@ impl Worklist {
     }
 
     pub(super) fn start_sweep(&mut self, roster: &Roster, store: &Store) {
+        self.members.extend(roster.iter().filter(|member| !member.is_live()).map(|member| (false, member.id)));
         let unchanged = roster.iter().filter(|member| !self.members.contains(&(member.is_live(), member.id)));
         self.swept_members = unchanged.map(|member| member.id).collect();
         self.swept_nodes = store.nodes().map(|node| node.name.folded()).collect();

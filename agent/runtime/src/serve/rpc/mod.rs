@@ -5,7 +5,7 @@ mod follow;
 mod slots;
 mod subscription;
 
-use self::slots::{Slot, Slots};
+use self::slots::{Slot, Slots, has_closed};
 use crate::body::channel::ChannelBody;
 use crate::body::slices::SlicedBody;
 use crate::body::{BodyError, FrameReader, frame, whole};
@@ -46,6 +46,7 @@ use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
 use socket2::{SockRef, Socket};
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -114,12 +115,27 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         let tls = Arc::clone(&tls);
         let bytes = Arc::clone(&bytes);
         task::spawn(async move {
-            if slot.is_from_server || admission::handshake(&*dispatcher, from.ip()).await.is_ok() {
+            if slot.is_from_server || may_shake_hands(&stream, from.ip(), &dispatcher).await {
                 connection(stream, slot, dispatcher, &tls, bytes, stopping).await;
             } else {
                 slots::refuse(stream);
             }
         });
+    }
+}
+
+/// Waits for an agent's turn, as long as the agent does: in a large cluster, that is longer than the queue's timeout.
+async fn may_shake_hands(stream: &TcpStream, from: IpAddr, dispatcher: &Dispatcher) -> bool {
+    let deadline = clock::now() + GREETING_TIMEOUT;
+    loop {
+        let is_admitted = admission::handshake(dispatcher, from).await.is_ok();
+        if has_closed(stream) || clock::now() > deadline {
+            return false;
+        }
+        if is_admitted {
+            return true;
+        }
+        sleep(admission::REFUSAL_DELAY).await;
     }
 }
 
@@ -155,7 +171,7 @@ async fn connection(
             // Boxed, since hyper and tokio would each copy it several times.
             Box::pin(async move {
                 let mut response = route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason));
-                if let Some(delay) = connection.dispatcher.state.admission().retry_after(clock::now()) {
+                if let Some(delay) = connection.retry_after() {
                     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(delay.as_millis() as u64));
                 }
                 Ok::<_, Infallible>(response)
@@ -192,6 +208,13 @@ async fn connection(
 }
 
 impl Connection {
+    /// Servers get only this one's own delay, or they would pass each other's back and forth.
+    fn retry_after(&self) -> Option<Duration> {
+        let state = &self.dispatcher.state;
+        let is_server = self.caller.hello().is_none_or(|hello| hello.cluster.is_some());
+        if is_server { state.admission().retry_after(clock::now()) } else { state.retry_after(clock::now()) }
+    }
+
     /// Completes when the caller's certificate is revoked.
     async fn revoked(&self) {
         if !self.caller.is_revocable() {
@@ -322,7 +345,8 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             streamed(follow::serve(body, dispatcher).await?)
         }
         Endpoint::Subscribe(format, heartbeats) => {
-            admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
+            let admitted = admission::start(&**dispatcher, Class::Subscription, caller.name()).await;
+            admitted.inspect_err(|_busy| caller.cancel_subscription())?;
             connection.is_home.store(heartbeats == HeartbeatFormat::Home, Ordering::Relaxed);
             let connection = Arc::clone(connection);
             let heartbeat = move |view: &_| connection.caller.heartbeat(&*connection.dispatcher, view, heartbeats);

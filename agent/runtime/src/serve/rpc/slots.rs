@@ -5,6 +5,7 @@
 
 use crate::handle::Handle;
 use crate::os::{open_files, task};
+use futures_util::FutureExt as _;
 use lictor_api::port::Peer;
 use lictor_api::rpc::Hello;
 use lictor_core::server::tags::ServerTags;
@@ -13,6 +14,7 @@ use lictor_gossip::Member;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -25,7 +27,7 @@ const OTHERS_MAX: usize = 16;
 /// Maximum number of refused connections that are still open.
 const REFUSED_MAX: usize = 4096;
 /// Longer than an agent waits for a handshake.
-const REFUSAL_TIME: Duration = Duration::from_secs(2);
+const REFUSAL_SECONDS: u32 = 10;
 
 pub(super) struct Slots {
     shared: Arc<Semaphore>,
@@ -85,7 +87,18 @@ pub(super) fn refuse(stream: TcpStream) {
     static REFUSED: Semaphore = Semaphore::const_new(REFUSED_MAX);
     let Some(permit) = REFUSED.try_acquire().ok().filter(|_| !open_files::is_reserved(&stream)) else { return };
     task::spawn(async move {
-        tokio::time::sleep(REFUSAL_TIME).await;
-        drop((stream, permit));
+        for _ in 0..REFUSAL_SECONDS {
+            if has_closed(&stream) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        drop(permit);
     });
+}
+
+/// Whether the peer has given up, even if what it sent before is unread.
+pub(super) fn has_closed(stream: &TcpStream) -> bool {
+    let readiness = tokio::task::unconstrained(stream.ready(Interest::READABLE)).now_or_never();
+    readiness.is_some_and(|readiness| readiness.is_err() || readiness.is_ok_and(Ready::is_read_closed))
 }
