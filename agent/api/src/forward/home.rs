@@ -20,6 +20,11 @@ pub(crate) fn is_in_large_cluster<H: Host>(host: &H) -> bool {
     !host.facts().config.server && stretch(host.local().members.len()) > 1
 }
 
+/// Whether those handshakes would keep the servers busy for seconds.
+pub(crate) fn is_in_very_large_cluster<H: Host>(host: &H) -> bool {
+    !host.facts().config.server && host.local().members.len() > VERY_LARGE_CLUSTER
+}
+
 /// The server that should be this client agent's home, among `servers`.
 pub(crate) fn assigned_server<H: Host>(host: &H, servers: &[SocketAddr]) -> Option<SocketAddr> {
     let state = host.state().filter(|_| !host.facts().config.server)?;
@@ -34,7 +39,7 @@ pub(crate) fn servers_from_home<H: Host>(host: &H) -> Vec<SocketAddr> {
     let current = state.home.current().filter(|current| servers.contains(current));
     let home = current.or_else(|| assigned_server(host, &servers));
     servers.sort_by_key(|server| Some(*server) != home);
-    if host.local().members.len() > VERY_LARGE_CLUSTER {
+    if is_in_very_large_cluster(host) {
         servers.truncate(1);
     }
     state.servers().postpone_unhelpful(&mut servers, host.now());

@@ -268,7 +268,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             }
             quiet_until = host.now();
         } else if intervals_left == 0 && host.now() >= quiet_until {
-            let (found, digest) = examine_servers(host).await;
+            let (found, digest) = examine_servers(host, schedule.servers_to_examine(host)).await;
             is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
             let has_problem = found.iter().any(|one| one.kind() != Some(ConditionKind::ClockSkew));
             schedule.record(host, has_problem);
@@ -344,11 +344,10 @@ async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
 }
 
 /// The problems with the servers, and the digest of this agent's conditions in the catalog.
-async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) {
+async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Vec<Condition>, Option<Digest>) {
     let facts = host.facts();
     let config = &host.facts().config;
     let own_address = SocketAddr::new(config.addresses.advertise, config.ports.server);
-    let mut servers = forward::servers(host);
     servers.retain(|server| !config.server || *server != own_address);
     servers.sort_unstable();
     servers.truncate(SERVERS_MAX);

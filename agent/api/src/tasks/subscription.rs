@@ -35,6 +35,9 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after any later heartbeat.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
+/// In a very large cluster, agents spread their next watches over this time after an update. Otherwise the first to
+/// receive a change would delay it for the others.
+const WATCH_SPREAD_PER_MEMBER: Duration = Duration::from_micros(150);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
 const RECONNECT_JITTER: Duration = Duration::from_millis(250);
@@ -275,6 +278,7 @@ async fn receive_updates<H: Subscriber>(
     let mut in_flight = None;
     let mut deadline = host.now();
     let mut buffered = 0;
+    let mut watches_due: Option<Instant> = None;
     while host.speakers().secret_for_dns() == token {
         if age < OUTDATED_AFTER {
             search_backoff = SEARCH;
@@ -285,7 +289,8 @@ async fn receive_updates<H: Subscriber>(
             }
             next_search = Some(host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng())));
         }
-        let watches = cache.lock().watches(host.now());
+        watches_due.take_if(|due| *due <= host.now());
+        let watches = if watches_due.is_some() { Vec::new() } else { cache.lock().watches(host.now()) };
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
@@ -302,7 +307,8 @@ async fn receive_updates<H: Subscriber>(
             }
             deadline = host.now() + SILENCE_MAX + patience(host);
         }
-        let interrupt = unless(cache.next_change(), sleep(host, deadline.since(host.now())));
+        let wake = watches_due.map_or(deadline, |due| due.min(deadline));
+        let interrupt = unless(cache.next_change(), sleep(host, wake.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
         if lineage(host) != cluster {
             break;
@@ -311,6 +317,11 @@ async fn receive_updates<H: Subscriber>(
         buffered = stream.buffered();
         let request = update.request;
         age = update.stamp.age;
+        if matches!(update.content, Content::Rows { .. } | Content::Delta { .. })
+            && forward::is_in_very_large_cluster(host)
+        {
+            watches_due.get_or_insert_with(|| host.now() + host.rng().span(WATCH_SPREAD_PER_MEMBER * members(host)));
+        }
         heartbeats.read(host, &update);
         let update = heartbeats::for_cache(update);
         // The views are dropped then, and only the end of the subscription cancels their watches.
