@@ -17,8 +17,7 @@ const HANDSHAKE: u64 = 1_900_000;
 /// One member in a list that is built or merged, as measured, and its size in bytes.
 pub(super) const MEMBER: u64 = 1_300;
 const MEMBER_SIZE: u64 = 240;
-/// The timers and pings of a connection, each second. An idle agent was measured at 0.39 ms, of which its requests
-/// explain 0.04, and it has four connections.
+/// The timers and pings of a connection, each second. An upper bound: an idle agent was measured at a third of it.
 const CONNECTION: u64 = 90_000;
 /// Polling a task, apart from its messages. An assumption.
 const POLL: u64 = 1_000;

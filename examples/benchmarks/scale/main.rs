@@ -19,6 +19,7 @@ use lictor_gossip::MemberStatus;
 use lictor_runtime::light::{Fleet, LightAgent};
 use serde_json::json;
 use servers::{Servers, Usage};
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use writer::Writer;
@@ -59,7 +60,7 @@ async fn start(agent: &mut LightAgent, number: usize) {
     agent.start();
     let service = json!({"Name": service_of(number), "Port": 80, "Check": {"TTL": "24h", "Status": "passing"}});
     while agent.put("/v1/agent/service/register", &service.to_string()).await != 200 || !agent.look_up(WATCHED).await {
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -104,8 +105,19 @@ impl Bench {
             (self.agents[0].put(&path, "").await == 200).then_some(())
         })
         .await?;
-        let is_behind = |agent: &&LightAgent| agent.is_passing(WATCHED) != Some(self.is_passing);
-        let has_arrived = async || self.agents.iter().filter(is_behind).nth(self.agents.len() / 100).is_none();
+        // Each pass continues with the agents that were behind, so that it takes little of their time.
+        let behind = RefCell::new(Vec::from_iter(&self.agents));
+        let has_arrived = async || {
+            let mut behind = behind.borrow_mut();
+            let tolerated = self.agents.len() / 100;
+            let mut found = 0;
+            behind.retain(|agent| {
+                let is_behind = found > tolerated || agent.is_passing(WATCHED) != Some(self.is_passing);
+                found += usize::from(is_behind);
+                is_behind
+            });
+            behind.len() <= tolerated
+        };
         Self::time_until(start, "the change in the caches", Duration::from_millis(10), has_arrived).await
     }
 
@@ -140,13 +152,13 @@ impl Bench {
         show("  their memory for each agent, KiB", usage.memory_kib.saturating_sub(idle.memory_kib) as f64 / count);
         show("  open files of this process for each agent", std::fs::read_dir("/proc/self/fd")?.count() as f64 / count);
         let mut times = Vec::new();
-        for _ in 0..7 {
+        for _ in 0..5 {
             times.push(self.change_health(Instant::now()).await?);
-            sleep(Duration::from_secs(1)).await;
+            sleep(Duration::from_secs(3)).await;
         }
         times.sort_by(f64::total_cmp);
         show("a change of health, to 99 % of the caches: median, s", times[times.len() / 2]);
-        show("  slowest of 7", times[times.len() - 1]);
+        show("  slowest of 5", times[times.len() - 1]);
         Ok(())
     }
 
