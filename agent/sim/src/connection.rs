@@ -56,8 +56,8 @@ impl SimHost {
         if self.facts().config.server { Class::Short } else { Class::Own }
     }
 
-    pub(super) fn patience(&self, class: Class) -> Duration {
-        if class == Class::Own { self.state.servers().patience() } else { Duration::ZERO }
+    pub(super) fn timeout_extension(&self, class: Class) -> Duration {
+        if class == Class::Own { self.state.servers().timeout_extension() } else { Duration::ZERO }
     }
 
     /// Closes a client agent's idle connections.

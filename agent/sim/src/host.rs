@@ -218,7 +218,7 @@ impl SimHost {
         request: Request,
         timeout: Duration,
     ) -> Result<Bytes, Failed> {
-        let timeout = timeout + self.patience(class);
+        let timeout = timeout + self.timeout_extension(class);
         let response = match self.connect(to, class).await {
             Ok(_used) => self.exchange(to, request, timeout).await,
             Err(failed) => Err(failed),

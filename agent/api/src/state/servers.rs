@@ -27,7 +27,7 @@ pub(crate) const VERY_LARGE_CLUSTER: usize = 1024;
 const DIAL_SPREAD_PER_MEMBER: Duration = Duration::from_millis(1);
 const DIAL_SPREAD_STEPS_MAX: u32 = 4;
 /// How much longer a client agent waits for its home server, for each member of the cluster.
-const PATIENCE_PER_MEMBER: Duration = Duration::from_micros(400);
+const TIMEOUT_EXTENSION_PER_MEMBER: Duration = Duration::from_micros(400);
 /// The longest delay that a server may name.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
@@ -99,8 +99,8 @@ impl KnownServers {
 
     /// What a client agent adds to the timeouts of its handshakes and its own requests. In a large cluster, a slow
     /// server is more likely busy than gone, and the work for all agents that give up is wasted.
-    pub fn patience(&self) -> Duration {
-        PATIENCE_PER_MEMBER * u32::try_from(self.lock().members.len()).unwrap_or(u32::MAX)
+    pub fn timeout_extension(&self) -> Duration {
+        TIMEOUT_EXTENSION_PER_MEMBER * u32::try_from(self.lock().members.len()).unwrap_or(u32::MAX)
     }
 
     /// The agent's cluster, once it has one.
@@ -302,9 +302,11 @@ mod tests {
             }
         }
         assert!((14..=25).contains(&attempts), "{attempts}");
-        assert!(known.may_connect(server(2), Instant(0), &mut rng));
+        let now = Instant(0) + Duration::from_secs(10);
+        assert!(known.may_connect(server(2), now, &mut rng));
+        known.connect_failed(server(1), now, &mut rng);
         known.connected(server(1));
-        assert!(known.may_connect(server(1), Instant(0), &mut rng));
+        assert!(known.may_connect(server(1), now, &mut rng));
     }
 
     #[test]

@@ -28,7 +28,7 @@ const SEARCH: Backoff = Backoff::new(BEAT, Duration::from_secs(5));
 /// In a large cluster, the first search is spread over this time, since it costs each agent handshakes.
 const SEARCH_SPREAD_PER_MEMBER: Duration = Duration::from_millis(2);
 /// How often an agent in a large cluster tries a server that is not ready, before it tries the others too.
-const PATIENT_ATTEMPTS: u32 = 4;
+const NOT_READY_ATTEMPTS_MAX: u32 = 4;
 /// How long another server may take to report its age.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long a server may take to respond to the first heartbeat.
@@ -92,8 +92,8 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
         let token = cache.token(host);
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
-        let is_patient = attempts < PATIENT_ATTEMPTS && forward::is_in_large_cluster(host);
-        let connection = connect(host, cache, &token, better_server.take(), is_patient).await;
+        let waits_if_not_ready = attempts < NOT_READY_ATTEMPTS_MAX && forward::is_in_large_cluster(host);
+        let connection = connect(host, cache, &token, better_server.take(), waits_if_not_ready).await;
         attempts = if matches!(connection, Err(ConnectError::NotReady)) { attempts + 1 } else { 0 };
         cache.lock().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
         match connection {
@@ -188,7 +188,7 @@ async fn connect<H: Subscriber>(
     cache: &ClientCache,
     token: &str,
     first: Option<SocketAddr>,
-    is_patient: bool,
+    waits_if_not_ready: bool,
 ) -> Result<Connection<H::Stream>, ConnectError> {
     let mut error = ConnectError::Unreachable;
     let cluster = lineage(host);
@@ -197,7 +197,7 @@ async fn connect<H: Subscriber>(
         match open(host, cache, server, cluster, token).await {
             Ok(Some(connection)) => return Ok(connection),
             Ok(None) => error = ConnectError::Unsupported,
-            Err(Failed::Refused(_)) if is_patient => return Err(ConnectError::NotReady),
+            Err(Failed::Refused(_)) if waits_if_not_ready => return Err(ConnectError::NotReady),
             Err(_) => {}
         }
     }
@@ -222,8 +222,8 @@ fn members<H: Host>(host: &H) -> u32 {
     u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
 }
 
-fn patience<H: Host>(host: &H) -> Duration {
-    host.state().map(|state| state.servers().patience()).unwrap_or_default()
+fn timeout_extension<H: Host>(host: &H) -> Duration {
+    host.state().map(|state| state.servers().timeout_extension()).unwrap_or_default()
 }
 
 /// Has the agent's own requests go to this server.
@@ -254,7 +254,7 @@ async fn open<H: Subscriber>(
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
-    let timeout = sleep(host, CONNECT_TIMEOUT + patience(host));
+    let timeout = sleep(host, CONNECT_TIMEOUT + timeout_extension(host));
     let (greeting, _) = unless(timeout, stream.receive()).await.ok_or(Failed::Lost)??;
     let greeting = heartbeats::for_cache(greeting);
     if cache.lock().awaits_restore(&greeting, host.now()) {
@@ -305,7 +305,7 @@ async fn receive_updates<H: Subscriber>(
             } else if !is_arriving {
                 return Err(Failed::Lost);
             }
-            deadline = host.now() + SILENCE_MAX + patience(host);
+            deadline = host.now() + SILENCE_MAX + timeout_extension(host);
         }
         let wake = watches_due.map_or(deadline, |due| due.min(deadline));
         let interrupt = unless(cache.next_change(), sleep(host, wake.since(host.now())));
@@ -331,7 +331,7 @@ async fn receive_updates<H: Subscriber>(
             in_flight = None;
             deadline = Instant(request) + heartbeats.interval();
         } else if in_flight.is_some() {
-            deadline = host.now() + SILENCE_MAX + patience(host);
+            deadline = host.now() + SILENCE_MAX + timeout_extension(host);
         }
         if abandons_watches || cache.lock().has_many_abandoned_watches() {
             break;

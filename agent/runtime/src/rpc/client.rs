@@ -150,8 +150,12 @@ impl Client {
     }
 
     /// What is added to the timeouts of this class.
-    pub(super) fn patience(&self, class: Class) -> Duration {
-        self.state.get().filter(|_| class == Class::Own).map(|state| state.servers().patience()).unwrap_or_default()
+    pub(super) fn timeout_extension(&self, class: Class) -> Duration {
+        self.state
+            .get()
+            .filter(|_| class == Class::Own)
+            .map(|state| state.servers().timeout_extension())
+            .unwrap_or_default()
     }
 
     pub(super) fn class_of(&self, path: &str) -> Class {
@@ -215,7 +219,8 @@ impl Client {
         if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
             hello.headers_mut().insert(rpc::LINEAGE, lineage);
         }
-        let response = tokio::time::timeout(CONNECT_TIMEOUT + self.patience(class), sender.send_request(hello)).await;
+        let response =
+            tokio::time::timeout(CONNECT_TIMEOUT + self.timeout_extension(class), sender.send_request(hello)).await;
         // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
@@ -283,7 +288,7 @@ impl Client {
         let permit = Arc::downgrade(&self.permit.load());
         let (timeout, frame_max) = match class {
             Class::Remote => (SILENCE_MAX, pacing::SLICE),
-            Class::Own => (CONNECT_TIMEOUT + self.patience(class), pacing::SLICE),
+            Class::Own => (CONNECT_TIMEOUT + self.timeout_extension(class), pacing::SLICE),
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
         let stream = match tokio::time::timeout(timeout, connect).await {
@@ -294,7 +299,11 @@ impl Client {
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
             .keep_alive_interval(if class == Class::Own { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
-            .keep_alive_timeout(if class.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE + self.patience(class) })
+            .keep_alive_timeout(if class.is_remote() {
+                REMOTE_PING_TIMEOUT
+            } else {
+                KEEP_ALIVE + self.timeout_extension(class)
+            })
             // The many idle connections of client agents are left to TCP, whose probes wake no process.
             .keep_alive_while_idle(self.engine().is_some())
             .initial_stream_window_size(STREAM_WINDOW)
@@ -382,7 +391,7 @@ impl Client {
             Some(pacer) => Payload::new(pacer.pace([body, Bytes::new()])),
             None => full(body),
         };
-        let timeout = timeout + self.patience(class);
+        let timeout = timeout + self.timeout_extension(class);
         let deadline = clock::now() + timeout;
         let response = tokio::time::timeout(timeout, post(&mut sender, path, body)).await.or(Err(Failed::Lost))?;
         let response = response.map_err(|error| failure(&error))?;

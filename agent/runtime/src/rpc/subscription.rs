@@ -119,7 +119,7 @@ impl Client {
     pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
         let pooled = self.pool.get(server, Class::Own);
         let connection = self.connected(&pooled, server, Class::Own).await?;
-        let timeout = TIMEOUT + self.patience(Class::Own);
+        let timeout = TIMEOUT + self.timeout_extension(Class::Own);
         let mut entry = PoolEntry { pool: Arc::clone(&self.pool), pooled: Some(pooled) };
         if connection.paths.serve(HOME_SUBSCRIBE) {
             let stream = ClientEnd::open(connection, HOME_SUBSCRIBE, token, timeout).await;
