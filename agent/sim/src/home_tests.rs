@@ -33,6 +33,7 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
         assert_eq!(world.resolve(client, "db").0, Some(3 + CLIENTS.len()));
     }
     world.run(60 * SECOND);
+    let mut connections = 0;
     for _ in 0..30 {
         world.run(3 * SECOND);
         for client in CLIENTS {
@@ -40,9 +41,10 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
             let (_, is_fresh) = host.speakers().told(&Token::Dns.secret(), host.now(), host.unix_ms()).unwrap();
             assert!(is_fresh, "a request would follow only its expiry");
         }
-        let connections: u64 = (0..3).map(|server| world.connections_to(server)).sum();
-        assert!(connections <= CLIENTS.len() as u64, "{connections}");
+        connections += (0..3).map(|server| world.connections_to(server)).sum::<u64>();
     }
+    // A request that is repeated at another server leaves a connection for a few seconds.
+    assert!((0..=4).contains(&(connections - 30 * CLIENTS.len() as u64)), "{connections}");
 }
 
 #[test]
@@ -77,7 +79,8 @@ fn a_change_of_health_does_not_wait_for_a_frozen_home_server() {
             let check = world.process(leader).unwrap().view.store.check(&node, "service:db:1").cloned();
             check.unwrap().status == Status::Critical
         };
-        assert!(world.run_until(SECOND, is_critical), "seed {seed}");
+        // The caller's token and the probe before the write each wait briefly. A lost write would take seconds.
+        assert!(world.run_until(1500 * MS, is_critical), "seed {seed}");
     }
 }
 

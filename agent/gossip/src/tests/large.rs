@@ -141,10 +141,12 @@ fn a_large_cluster_is_probed_by_samples() {
 fn a_newcomer_does_not_gossip_the_list_that_it_was_given() {
     let (mut gossip, _) = joined(200);
     let mut metas = 0;
-    gossip.broadcasts.fill(|_| {
-        metas += 1;
-        true
-    });
+    for queue in [&mut gossip.broadcasts, &mut gossip.client_metas] {
+        queue.fill(|_| {
+            metas += 1;
+            true
+        });
+    }
     assert_eq!(metas, 1, "only that of the member which let it in");
 }
 

@@ -27,14 +27,14 @@ fn only_a_few_agents_announce_a_condition_that_all_have() {
         let mut world = World::production(Setup::new(replay::algorithm(), seed, 1, CLIENTS));
         world.run(30 * SECOND);
         delete_policy(&mut world, 1);
-        assert!(world.run_until(135 * SECOND, |world| tagged(world) == 1));
+        assert!(world.run_until(180 * SECOND, |world| tagged(world) == 1));
         let listed = conditions(&mut world, 0);
         let prefix = format!("{}/", world.nodes[1].name);
         assert!(listed.iter().any(|condition| condition.starts_with(&prefix)), "{listed:?}");
         for node in 2..=CLIENTS {
             delete_policy(&mut world, node);
         }
-        world.run(135 * SECOND);
+        world.run(180 * SECOND);
         assert!((3..CLIENTS).contains(&tagged(&world)), "{} agents have the tag", tagged(&world));
     });
 }

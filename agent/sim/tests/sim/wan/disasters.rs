@@ -344,7 +344,12 @@ fn a_copy_that_is_interrupted_long_after_a_foreign_restore_is_resumed() {
         copy.is_some_and(|copy| copy.version.is_none_or(|version| version.index.0 == 1))
     };
     let servers = all.servers(1);
-    assert!(all.world.run_until(120 * SECOND, |world| servers.iter().any(|node| is_incomplete(world, *node))));
+    // The whole copy takes only a few milliseconds.
+    let is_interrupted = (0..120_000).any(|_| {
+        all.world.run(SECOND / 1000);
+        servers.iter().any(|node| is_incomplete(&all.world, *node))
+    });
+    assert!(is_interrupted);
     servers.iter().for_each(|server| all.world.crash(*server, false));
     all.must(0, Delete, "/v1/config/service-defaults/old", &Value::Null);
     all.repair();
