@@ -175,6 +175,11 @@ pub(crate) fn large_size<H: Host>(host: &H) -> usize {
     host.state().map_or(Thresholds::DEFAULT, |state| state.thresholds).large
 }
 
+/// The number of members, as a factor for delays.
+pub(crate) fn member_count<H: Host>(host: &H) -> u32 {
+    u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
+}
+
 pub(crate) fn issuers<H: Host>(host: &H) -> Option<&Issuers> {
     host.state()?.issuers.as_ref()
 }

@@ -7,7 +7,7 @@ use crate::ca::identity::AgentIdentity;
 use crate::cache::rows;
 use crate::dispatch::monitors;
 use crate::forward::status;
-use crate::host::{ClusterMember, Host};
+use crate::host::{ClusterMember, Host, member_count};
 use crate::rpc::views::{Content, HomeStatus};
 use crate::rpc::wan::Greeting;
 use crate::rpc::{AskedPart, BEAT, Hello};
@@ -184,7 +184,7 @@ impl PeerConnection {
             HeartbeatFormat::Empty => Content::Unchanged,
             HeartbeatFormat::Registration => Content::Status { node, leader },
             HeartbeatFormat::Home => {
-                let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+                let members = member_count(host);
                 let interval = (HEARTBEAT_PER_MEMBER * members).clamp(BEAT, HEARTBEAT_MAX);
                 Content::Home(Box::new(HomeStatus {
                     node,

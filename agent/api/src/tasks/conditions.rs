@@ -13,7 +13,7 @@ use crate::acl::TokenError;
 use crate::authorize::{self, Submitter};
 use crate::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use crate::forward::{self, status};
-use crate::host::{Host, sleep};
+use crate::host::{Host, member_count, sleep};
 use crate::http::mesh::support::unsupported_extensions;
 use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
@@ -251,7 +251,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut last_write = None;
     let mut is_skewed = false;
     loop {
-        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        let members = member_count(host);
         if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
             quiet_until = host.now();
         }
@@ -303,9 +303,8 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
 
 /// Makes a client agent in a large cluster wait for a random time.
 async fn spread<H: Host>(host: &H) {
-    let members = host.local().members.len();
     if forward::is_in_large_cluster(host) {
-        let window = SPREAD_MAX.min(SPREAD_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX));
+        let window = SPREAD_MAX.min(SPREAD_PER_MEMBER * member_count(host));
         sleep(host, host.rng().span(window)).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
 
-use crate::host::{ClusterMember, Host, sleep, unless};
+use crate::host::{ClusterMember, Host, member_count, sleep, unless};
 use crate::state::signal::Signal;
 use crate::wan;
 use futures_util::future::join;
@@ -76,7 +76,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
             unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
         }
         until(host, interval, || pool.needs_attempt()).await;
-        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        let members = member_count(host);
         let delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
         backoff = backoff_from(delay);
         sleep(host, host.rng().span(delay)).await;

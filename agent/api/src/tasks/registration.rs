@@ -7,7 +7,7 @@ use super::dependencies::Dependencies;
 use crate::cache::views;
 use crate::call::AgentAction;
 use crate::forward;
-use crate::host::{ClusterMember, Host, unless};
+use crate::host::{ClusterMember, Host, member_count, unless};
 use crate::rpc::views::Registration;
 use crate::state::cache::{Position, Relation};
 use crate::state::home::Heartbeat;
@@ -64,7 +64,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
                 host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
             }
         }
-        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        let members = member_count(host);
         let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members);
         unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
     }

@@ -5,7 +5,7 @@ mod heartbeats;
 
 use self::heartbeats::HeartbeatReader;
 use crate::forward;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, member_count, sleep, unless};
 use crate::rpc::views::{Content, Duplex, Registration, Request, Update};
 use crate::rpc::{BEAT, Failed};
 use crate::state::cache::ClientCache;
@@ -101,7 +101,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
                 better_server = stay_subscribed(host, cache, connection).await;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
-                    let jitter = RECONNECT_JITTER.max(RECONNECT_JITTER_PER_MEMBER * members(host));
+                    let jitter = RECONNECT_JITTER.max(RECONNECT_JITTER_PER_MEMBER * member_count(host));
                     sleep(host, host.rng().span(jitter)).await;
                     continue;
                 }
@@ -156,7 +156,7 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
     loop {
         let leadership = host.leadership();
         let assigned = forward::assigned_server(host, &forward::servers(host)).filter(|server| *server != current);
-        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * members(host));
+        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * member_count(host));
         host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership).await;
         if host.leadership() != leadership {
             backoff = RETURN;
@@ -218,10 +218,6 @@ async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -
     None
 }
 
-fn members<H: Host>(host: &H) -> u32 {
-    u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
-}
-
 fn timeout_extension<H: Host>(host: &H) -> Duration {
     host.state().map(|state| state.servers().timeout_extension()).unwrap_or_default()
 }
@@ -234,7 +230,7 @@ fn set_home<H: Host>(host: &H, server: SocketAddr) {
 }
 
 fn first_search<H: Host>(host: &H) -> Instant {
-    let members = if forward::is_in_large_cluster(host) { members(host) } else { 0 };
+    let members = if forward::is_in_large_cluster(host) { member_count(host) } else { 0 };
     host.now() + host.rng().span(SEARCH_SPREAD_PER_MEMBER * members)
 }
 
@@ -320,7 +316,8 @@ async fn receive_updates<H: Subscriber>(
         if matches!(update.content, Content::Rows { .. } | Content::Delta { .. })
             && forward::is_in_very_large_cluster(host)
         {
-            watches_due.get_or_insert_with(|| host.now() + host.rng().span(WATCH_SPREAD_PER_MEMBER * members(host)));
+            watches_due
+                .get_or_insert_with(|| host.now() + host.rng().span(WATCH_SPREAD_PER_MEMBER * member_count(host)));
         }
         heartbeats.read(host, &update);
         let update = heartbeats::for_cache(update);

@@ -3,7 +3,7 @@
 
 use super::clock_skew;
 use crate::forward;
-use crate::host::Host;
+use crate::host::{Host, member_count};
 use crate::state::home::Heartbeat;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Condition;
@@ -27,10 +27,6 @@ pub(super) struct Schedule {
     is_partial: bool,
     /// What the home server's clock said about this machine's then.
     skew: Option<Condition>,
-}
-
-fn members<H: Host>(host: &H) -> u32 {
-    u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
 }
 
 fn heartbeat<H: Host>(host: &H) -> Option<Heartbeat> {
@@ -59,7 +55,7 @@ impl Schedule {
         // One server does not show whose clock is wrong.
         self.skew = heartbeat(host).filter(|_| !self.is_partial).and_then(|one| clock_skew(&[one.ahead_ms]));
         if !self.is_partial {
-            let interval = ROUTINE_MIN.max(ROUTINE_PER_MEMBER * members(host));
+            let interval = ROUTINE_MIN.max(ROUTINE_PER_MEMBER * member_count(host));
             self.next = Some(host.now() + interval + host.rng().span(interval / 2));
         }
     }
@@ -80,7 +76,7 @@ impl Schedule {
         servers.sort_unstable();
         if servers.iter().any(|server| !self.servers.contains(server)) || self.has_unreachable_server(host) {
             let is_large = forward::is_in_large_cluster(host);
-            let window = if is_large { SPREAD_PER_MEMBER * members(host) } else { Duration::ZERO };
+            let window = if is_large { SPREAD_PER_MEMBER * member_count(host) } else { Duration::ZERO };
             let due = host.now() + host.rng().span(window);
             self.next = Some(self.next.map_or(due, |next| next.min(due)));
         }
