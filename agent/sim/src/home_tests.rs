@@ -100,6 +100,17 @@ fn a_changed_policy_applies_to_open_watches_with_the_next_heartbeat() {
 }
 
 #[test]
+fn the_next_change_of_any_node_repairs_an_overwritten_serf_health() {
+    let mut world = cluster(0);
+    let node = world.nodes[CLIENTS.start].name.clone();
+    let has_check = |world: &World| world.process(0).unwrap().view.store.check(&node, "serfHealth").is_some();
+    world.manage(Method::Put, "/v1/catalog/deregister", &format!(r#"{{"Node": "{node}", "CheckID": "serfHealth"}}"#));
+    assert!(world.run_until(SECOND, |world| !has_check(world)));
+    world.manage(Method::Put, "/v1/catalog/register", r#"{"Node": "external", "Address": "10.9.0.1"}"#);
+    assert!(world.run_until(3 * SECOND, has_check));
+}
+
+#[test]
 fn idle_raft_servers_sleep_through_ticks() {
     let mut world = World::started(Setup::new(Algorithm::Raft, 1, 3, 0));
     world.run(30 * SECOND);

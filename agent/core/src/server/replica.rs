@@ -105,7 +105,7 @@ pub struct Replica {
     store_replaced: bool,
     /// A node was added, changed or removed since the leader's last pass.
     nodes_changed: bool,
-    /// Their case-folded names; `None` if any node may be among them.
+    /// The case-folded names of those nodes, and of others whose checks or services have changed; `None` for all.
     changed_nodes: Option<Vec<Arc<str>>>,
     needs_publish: bool,
     answers: Vec<(Ticket, Answer)>,
@@ -196,7 +196,7 @@ impl Replica {
         std::mem::replace(&mut self.nodes_changed, false)
     }
 
-    /// The names of those nodes; `None` if any may have changed.
+    /// The nodes whose rows have changed since the last call; `None` if any may have.
     pub(super) fn take_changed_nodes(&mut self) -> Option<Vec<Arc<str>>> {
         self.changed_nodes.replace(Vec::new())
     }
@@ -569,10 +569,7 @@ impl Replica {
     }
 
     fn note_changed_nodes(&mut self, touched: &Touched) {
-        if !touched.all && !touched.watches.contains(&Watch::Nodes) {
-            return;
-        }
-        self.nodes_changed = true;
+        self.nodes_changed |= touched.all || touched.watches.contains(&Watch::Nodes);
         self.changed_nodes.take_if(|names| touched.all || names.len() >= CHANGED_NODES_MAX);
         if let Some(names) = &mut self.changed_nodes {
             let name = |watch: &Watch| if let Watch::Node(name) = watch { Some(Arc::clone(name)) } else { None };
