@@ -4,6 +4,7 @@ use crate::production::Token;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_api::host::Host as _;
+use lictor_base::sync::lock;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
 use std::ops::Range;
@@ -33,7 +34,7 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
         assert_eq!(world.resolve(client, "db").0, Some(3 + CLIENTS.len()));
     }
     world.run(60 * SECOND);
-    let mut connections = 0;
+    let mut other_connections = 0;
     for _ in 0..30 {
         world.run(3 * SECOND);
         for client in CLIENTS {
@@ -41,10 +42,16 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
             let (_, is_fresh) = host.speakers().told(&Token::Dns.secret(), host.now(), host.unix_ms()).unwrap();
             assert!(is_fresh, "a request would follow only its expiry");
         }
-        connections += (0..3).map(|server| world.connections_to(server)).sum::<u64>();
+        let connections: u64 = (0..3).map(|server| world.connections_to(server)).sum();
+        assert!(connections <= CLIENTS.len() as u64 + 1, "{connections}");
+        for client in CLIENTS {
+            let host = &world.process(client).unwrap().host;
+            let home = host.state.cache().subscribed_server();
+            other_connections += lock(host.pool.get().unwrap()).keys().filter(|(to, _)| Some(*to) != home).count();
+        }
     }
-    // A request that is repeated at another server leaves a connection for a few seconds.
-    assert!((0..=4).contains(&(connections - 30 * CLIENTS.len() as u64)), "{connections}");
+    // The simulation's certificates are short-lived, and each renewal at any server leaves a connection for two samples.
+    assert!(other_connections <= 4 * CLIENTS.len(), "{other_connections}");
 }
 
 #[test]

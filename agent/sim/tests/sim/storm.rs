@@ -7,6 +7,8 @@ use lictor_sim::{SECOND, Setup, World};
 use serde_json::Value;
 
 const CLIENTS: usize = 11;
+/// An agent at rest notices the loss only with its next write, or at its routine examination of the servers.
+const DETECTION_MAX: u64 = 330 * SECOND;
 
 fn tagged(world: &World) -> usize {
     let members = &world.process(0).expect("the server").local.members;
@@ -27,14 +29,14 @@ fn only_a_few_agents_announce_a_condition_that_all_have() {
         let mut world = World::production(Setup::new(replay::algorithm(), seed, 1, CLIENTS));
         world.run(30 * SECOND);
         delete_policy(&mut world, 1);
-        assert!(world.run_until(180 * SECOND, |world| tagged(world) == 1));
+        assert!(world.run_until(DETECTION_MAX, |world| tagged(world) == 1));
         let listed = conditions(&mut world, 0);
         let prefix = format!("{}/", world.nodes[1].name);
         assert!(listed.iter().any(|condition| condition.starts_with(&prefix)), "{listed:?}");
         for node in 2..=CLIENTS {
             delete_policy(&mut world, node);
         }
-        world.run(180 * SECOND);
+        world.run(DETECTION_MAX);
         assert!((3..CLIENTS).contains(&tagged(&world)), "{} agents have the tag", tagged(&world));
     });
 }
