@@ -100,7 +100,7 @@ impl Gossip {
         self.answered(now, dial, Err(DialError::TimedOut));
     }
 
-    /// Handles the response to an [`Output::Dial`], or its failure. An unknown dial, or one that timed out, is ignored.
+    /// Handles the response to an `Output::Dial`, or its failure. An unknown dial, or one that timed out, is ignored.
     pub fn answered(&mut self, now: Instant, dial: u64, result: Result<Bytes, DialError>) {
         let Some(&PendingDial { number, .. }) = self.dials.get(&dial) else { return };
         match result {
