@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// How often an open connection is checked against the date, which may jump.
 const DATE_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a connection outlasts a change of the trusted CAs, so that the restore which caused it gets its response.
+const CHANGE_GRACE: Duration = Duration::from_millis(1500);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
@@ -69,7 +71,9 @@ impl Session {
                 return;
             }
             checked = current;
-            let _ = tokio::time::timeout(self.remaining().min(DATE_INTERVAL), changes.changed()).await;
+            if tokio::time::timeout(self.remaining().min(DATE_INTERVAL), changes.changed()).await.is_ok() {
+                tokio::time::sleep(self.remaining().min(CHANGE_GRACE)).await;
+            }
         }
     }
 
