@@ -29,6 +29,11 @@ pub(super) struct MissingMetas {
     paused_until: Instant,
 }
 
+/// The time until the next request for a list, which costs little in a small cluster.
+fn list_interval(retry_delay: Duration, members: usize) -> Duration {
+    if members <= MEMBERS_PER_REQUEST { retry_delay / 4 } else { retry_delay * stretch(members) }
+}
+
 impl Gossip {
     pub(super) fn note_missing_meta(&mut self, now: Instant, id: Uuid) {
         let due = now + FIRST_DELAY + self.rng.span(FIRST_DELAY);
@@ -59,7 +64,7 @@ impl Gossip {
                 && self.budget.has_room(now)
             {
                 self.pull_list(now, *source);
-                self.missing.paused_until = now + retry_delay * stretch(self.table.entries.len());
+                self.missing.paused_until = now + list_interval(retry_delay, self.table.entries.len());
             }
         } else {
             for id in overdue.into_iter().take(requests_max) {
