@@ -99,7 +99,7 @@ impl Reconciler {
     }
 
     /// Takes the folded names of nodes whose rows have changed.
-    pub(super) fn note_nodes(&mut self, names: Vec<Arc<str>>) {
+    pub(super) fn note_nodes(&mut self, names: impl IntoIterator<Item = Arc<str>>) {
         for name in names {
             self.worklist.add_node(name);
         }

@@ -106,7 +106,7 @@ pub struct Replica {
     /// A node was added, changed or removed since the leader's last pass.
     nodes_changed: bool,
     /// The case-folded names of those nodes, and of others whose checks or services have changed; `None` for all.
-    changed_nodes: Option<Vec<Arc<str>>>,
+    changed_nodes: Option<BTreeSet<Arc<str>>>,
     needs_publish: bool,
     answers: Vec<(Ticket, Answer)>,
     peers: BTreeMap<Uuid, Peer>,
@@ -197,8 +197,8 @@ impl Replica {
     }
 
     /// The nodes whose rows have changed since the last call; `None` if any may have.
-    pub(super) fn take_changed_nodes(&mut self) -> Option<Vec<Arc<str>>> {
-        self.changed_nodes.replace(Vec::new())
+    pub(super) fn take_changed_nodes(&mut self) -> Option<BTreeSet<Arc<str>>> {
+        self.changed_nodes.replace(BTreeSet::new())
     }
 
     pub const fn deadline(&self) -> Instant {
