@@ -10,6 +10,7 @@ use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
 use futures_util::future::{Either, join_all, select};
+use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RData};
 use lictor_catalog::Store;
 use std::cell::RefCell;
@@ -108,10 +109,17 @@ impl<'a> PartialAnswer<'a> {
                 match rows {
                     Ok(rows) => self.resolve(&alias, section, source, rows),
                     Err(Unavailable) if section == Section::Answer => return Err(Unavailable),
-                    Err(Unavailable) => {}
+                    Err(Unavailable) => self.remove_target(&alias.target)?,
                 }
             }
         }
+    }
+
+    /// Removes the SRV records of a target that does not resolve now. Fails if they were the only ones.
+    fn remove_target(&mut self, target: &Name) -> Result<(), Unavailable> {
+        let answers = &mut self.answer.answers;
+        answers.retain(|record| !matches!(&record.data, RData::SRV(srv) if srv.target == *target));
+        if answers.is_empty() { Err(Unavailable) } else { Ok(()) }
     }
 
     fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: Option<S::Held>) {
@@ -125,6 +133,9 @@ impl<'a> PartialAnswer<'a> {
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));
         match section {
+            Section::Answer if records.is_empty() && source.is_incomplete(rows) => {
+                self.answer = Answer::empty(ResponseCode::ServFail, false);
+            }
             Section::Answer => self.answer.answers.extend(records),
             Section::Additional => self.answer.additionals.extend(records),
         }

@@ -67,6 +67,8 @@ pub(crate) struct Context<'a> {
     pub(crate) query_type: RecordType,
     /// The named port that was asked for.
     pub(crate) port: Option<&'a str>,
+    /// Set if the name has that form.
+    pub(crate) port_form: Option<service::PortForm<'a>>,
     /// The address of the client.
     pub(crate) client_address: Option<IpAddr>,
     pub(crate) limits: AnswerLimits,
@@ -118,6 +120,7 @@ impl<'a> Context<'a> {
             owner,
             query_type,
             port: None,
+            port_form: None,
             client_address: None,
             limits,
             now_unix,
@@ -176,8 +179,11 @@ impl<'a> Context<'a> {
         self.row_origin.provenance.is_some_and(|from| from.translate)
     }
 
-    /// NXDOMAIN.
+    /// NXDOMAIN, unless the rows are incomplete and so prove no absence.
     pub(crate) fn nx_domain(&self) -> Answer {
+        if self.row_origin.is_incomplete {
+            return Answer::empty(ResponseCode::ServFail, false);
+        }
         Answer { authorities: vec![self.soa()], ..Answer::empty(ResponseCode::NXDomain, true) }
     }
 
@@ -251,6 +257,7 @@ impl<'a> Context<'a> {
             owner: target,
             query_type: RecordType::ANY,
             port: None,
+            port_form: None,
             depth: self.depth + 1,
             ..*self
         };

@@ -20,6 +20,7 @@ mod record;
 pub mod recursion;
 mod reverse;
 mod rows;
+mod selection;
 pub mod server;
 mod service;
 pub mod settings;

@@ -245,7 +245,7 @@ fn inside(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Sub
     Some((subject, elsewhere.map(str::to_ascii_lowercase)))
 }
 
-/// `_web._tcp` and `_web._v1` of RFC 2782, else `v1.web`, where everything before the service is one tag.
+/// `_web._tcp` and `_web._v1` of RFC 2782, else `v1.web`, with everything before the service as its tag.
 fn service(parts: &[&str], last: &str, before: &[&str]) -> Subject {
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))

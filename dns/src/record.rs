@@ -6,9 +6,17 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// `<node>.node.<dc>.<domain>`; `None` when the node's name cannot be a domain name.
+/// `<node>.node.<dc>.<domain>`; `None` when the node's name is too long or not [valid](is_valid).
 pub(crate) fn node_name(node: &str, datacenter: &str, domain: &Name) -> Option<Name> {
-    named(node, b"node", datacenter, domain)
+    // `_tcp.node` is the parent of other names.
+    let is_usable = is_valid(node) && !node.eq_ignore_ascii_case("_tcp");
+    is_usable.then(|| named(node, b"node", datacenter, domain))?
+}
+
+/// Whether clients accept these labels. Go's resolver reports an error for a whole response if one target has others.
+pub(crate) fn is_valid(labels: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    labels.split('.').all(|label| label.bytes().all(is_allowed) && !label.starts_with('-') && !label.ends_with('-'))
 }
 
 /// `<service>.service.<dc>.<domain>`.
@@ -18,11 +26,14 @@ pub(crate) fn service_name(service: &str, datacenter: &str, domain: &Name) -> Op
 
 /// `<hexadecimal>.addr.<dc>.<domain>`.
 pub(crate) fn address_name(address: IpAddr, datacenter: &str, domain: &Name) -> Option<Name> {
-    let digits = match address {
+    named(&hexadecimal(address), b"addr", datacenter, domain)
+}
+
+pub(crate) fn hexadecimal(address: IpAddr) -> String {
+    match address {
         IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
         IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
-    };
-    named(&digits, b"addr", datacenter, domain)
+    }
 }
 
 fn named(what: &str, kind: &[u8], datacenter: &str, domain: &Name) -> Option<Name> {

@@ -11,6 +11,7 @@ pub(crate) fn reverse(context: &Context<'_>, address: IpAddr) -> Answer {
     let (nodes, services) = query::at_address(context.store, address);
     let datacenter = &context.settings.datacenter;
     let node = nodes.iter().find_map(|node| record::node_name(&node.name, datacenter, context.domain));
+    let node = node.or_else(|| nodes.first().and_then(|_| record::address_name(address, datacenter, context.domain)));
     let service = || {
         services.iter().find_map(|service| {
             // The rows of one address do not show when the service last changed.

@@ -14,13 +14,15 @@ pub(crate) struct Key {
     pub(crate) scope: Scope,
 }
 
-/// Which datacenter a store's rows belong to.
+/// Where a store's rows come from.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RowOrigin<'a> {
     /// The datacenter that the query named, if it is not the local one.
     pub(crate) requested: Option<&'a str>,
     /// The datacenter that the rows came from, if it is not the local one. After a failover, it was not the one named.
     pub(crate) provenance: Option<Provenance<'a>>,
+    /// See [`Source::is_incomplete`].
+    pub(crate) is_incomplete: bool,
 }
 
 /// The result of looking for rows without waiting.
@@ -34,7 +36,11 @@ pub(crate) enum Loaded<T> {
 
 impl Key {
     pub(crate) fn row_origin<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> RowOrigin<'a> {
-        RowOrigin { requested: self.datacenter.as_deref(), provenance: source.provenance(rows) }
+        RowOrigin {
+            requested: self.datacenter.as_deref(),
+            provenance: source.provenance(rows),
+            is_incomplete: source.is_incomplete(rows),
+        }
     }
 
     fn execution(&self) -> Option<Execution> {

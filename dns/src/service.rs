@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Context};
 use crate::message::ExtendedError;
+use crate::selection::{Selection, port};
 use crate::settings::{Near, Settings, Unhealthy};
 use crate::{node, record, settings};
 use hickory_proto::op::ResponseCode;
@@ -13,21 +14,45 @@ use lictor_catalog::{AllowAll, Execution, Status};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+/// `prefix` has the labels before the service's name.
 pub(crate) fn service(
     context: &Context<'_>,
     name: &str,
-    tag: Option<&str>,
+    prefix: Option<&str>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    let instances = || query::instances(context.store, name).filter(|instance| port(context.port, instance).is_some());
-    let candidates = instances().filter(|instance| tag.is_none_or(|tag| has_tag(instance, tag)));
-    let answer = answer_with_healthy(context, name, candidates, rng);
-    // If a tag `a.b` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
-    let is_above = |tag: &str| {
-        let mut tags = instances().filter(|instance| is_included(context.settings, instance));
-        tags.any(|instance| instance.service.tags.iter().any(|below| is_below(below, tag)))
-    };
-    if answer.code == ResponseCode::NXDomain && tag.is_some_and(is_above) { context.no_data() } else { answer }
+    let has_port = |instance: &Instance| port(instance, context.port, None).is_some();
+    let instances = || query::instances(context.store, name).filter(has_port);
+    let selection = Selection::of(prefix, instances());
+    let candidates = instances().filter(|instance| selection.includes(instance));
+    let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
+
+    let port_form = selection.port.map(|port| PortForm { port, prefix_labels: prefix.split('.').count() });
+    let answer = answer_with_healthy(&Context { port_form, ..*context }, name, candidates, rng);
+    if answer.code == ResponseCode::NoError {
+        return answer;
+    }
+    // Like a node's name, a target resolves whatever the health of its instance.
+    if prefix.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && let Some(instance) = instances().find(|instance| label(context, instance).as_deref() == Some(prefix))
+    {
+        return self::answer(context, &mut [instance], ttl(context, name), rng);
+    }
+    // If `a.b.<service>` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
+    let below = Selection::below(prefix);
+    let is_above = instances().filter(|instance| is_included(context.settings, instance)).any(|instance| {
+        below.as_ref().is_some_and(|below| below.includes(&instance))
+            || instance.service.tags.iter().any(|tag| is_below(tag, prefix))
+    });
+    if is_above { context.no_data() } else { answer }
+}
+
+/// A name of the form `_<port>._tcp.<service>`.
+#[derive(Clone, Copy)]
+pub(crate) struct PortForm<'a> {
+    port: &'a str,
+    /// The number of labels before the service's name.
+    prefix_labels: usize,
 }
 
 /// The instances through which a service is reached in the mesh, or from outside it.
@@ -69,7 +94,8 @@ fn answer_with_healthy(
     let exists = candidates.peek().is_some();
     let (mut chosen, remark) = select_instances(context.settings, name, candidates);
     if chosen.is_empty() {
-        return if exists && context.settings.unhealthy(name) == Unhealthy::Empty {
+        let is_known_empty = exists && !context.row_origin.is_incomplete;
+        return if is_known_empty && context.settings.unhealthy(name) == Unhealthy::Empty {
             context.no_data()
         } else {
             context.nx_domain()
@@ -139,17 +165,6 @@ fn answer(context: &Context<'_>, instances: &mut [Instance], ttl: u32, rng: &mut
         address_records(context, instances, ttl, rng)
     };
     if answer.answers.is_empty() { context.no_data() } else { answer }
-}
-
-/// The port that was asked for, if the instance has it.
-pub(crate) fn port(name: Option<&str>, instance: &Instance) -> Option<u16> {
-    let Some(name) = name else { return Some(instance.service.port) };
-    instance.service.extension.ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
-}
-
-/// Tags are compared case-insensitively, as in Consul.
-pub(crate) fn has_tag(instance: &Instance, tag: &str) -> bool {
-    instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
 /// Takes a random instance out of `rest`: one step of a Fisher-Yates shuffle, which can so stop when the answer is
@@ -246,7 +261,7 @@ fn srv_records(
         && let Some(instance) = take_random(&mut rest, rng)
     {
         let service = &instance.service;
-        let Some(port) = port(context.port, instance) else { continue };
+        let Some(port) = port(instance, context.port, context.port_form.map(|form| form.port)) else { continue };
         if !seen.insert((instance.node.name.as_str(), service.address.as_str(), port)) {
             continue;
         }
@@ -276,7 +291,37 @@ struct Additionals<'a> {
     nodes: BTreeSet<&'a str>,
     addresses: BTreeSet<IpAddr>,
     hosts: BTreeSet<&'a str>,
+    labels: BTreeSet<String>,
     meta: BTreeSet<&'a str>,
+}
+
+/// The label that names an instance's address below its service: the address in hexadecimal, or a hash of its host name.
+fn label(context: &Context<'_>, instance: &Instance) -> Option<String> {
+    match endpoint(&Context { query_type: RecordType::SRV, ..*context }, instance) {
+        Endpoint::Node(address) | Endpoint::Other(address) => Some(record::hexadecimal(address)),
+        Endpoint::Host(host) => Some(format!("{:010x}", crc32c::crc32c(host.as_bytes()))),
+        Endpoint::Nowhere => None,
+    }
+}
+
+/// As [`target`], below the service's name. Clients such as MongoDB's refuse targets outside the domain that they know.
+fn target_below_service(
+    context: &Context<'_>,
+    form: PortForm<'_>,
+    instance: &Instance,
+    ttl: u32,
+    added: &mut Additionals<'_>,
+) -> Option<(Name, Vec<Record>)> {
+    let label = label(context, instance)?;
+    let service = context.owner.trim_to(context.owner.iter().len().saturating_sub(form.prefix_labels));
+    let name = service.prepend_label(label.as_bytes()).ok()?;
+    let additionals = match endpoint(context, instance) {
+        _ if !added.labels.insert(label) => Vec::new(),
+        Endpoint::Node(address) | Endpoint::Other(address) => vec![record::address_record(name.clone(), ttl, address)],
+        Endpoint::Host(host) => Context { owner: &name, ..*context }.alias(host, ttl),
+        Endpoint::Nowhere => Vec::new(),
+    };
+    Some((name, additionals))
 }
 
 /// The name to connect to, and the records with its address unless they are already in the reply.
@@ -286,22 +331,27 @@ fn target<'a>(
     ttl: u32,
     added: &mut Additionals<'a>,
 ) -> Option<(Name, Vec<Record>)> {
+    if let Some(form) = context.port_form {
+        return target_below_service(context, form, instance, ttl, added);
+    }
     let datacenter = context.datacenter();
-    match endpoint(context, instance) {
-        Endpoint::Node(_) => {
-            let name = record::node_name(&instance.node.name, datacenter, context.domain)?;
-            let is_new = added.nodes.insert(&instance.node.name);
-            let additionals = if is_new { node::glue(context, &name, &instance.node, ttl) } else { Vec::new() };
-            Some((name, additionals))
-        }
-        Endpoint::Other(address) => {
+    let endpoint = endpoint(context, instance);
+    if matches!(endpoint, Endpoint::Node(_))
+        && let Some(name) = record::node_name(&instance.node.name, datacenter, context.domain)
+    {
+        let is_new = added.nodes.insert(&instance.node.name);
+        let additionals = if is_new { node::glue(context, &name, &instance.node, ttl) } else { Vec::new() };
+        return Some((name, additionals));
+    }
+    match endpoint {
+        Endpoint::Node(address) | Endpoint::Other(address) => {
             let name = record::address_name(address, datacenter, context.domain)?;
             let is_new = added.addresses.insert(address);
             let additionals = is_new.then(|| record::address_record(name.clone(), ttl, address));
             Some((name, additionals.into_iter().collect()))
         }
         Endpoint::Host(host) => {
-            let name = record::host_name(host)?;
+            let name = record::host_name(host).filter(|_| record::is_valid(host.trim_end_matches('.')))?;
             let additionals = if added.hosts.insert(host) { context.follow(&name, ttl) } else { Vec::new() };
             Some((name, additionals))
         }

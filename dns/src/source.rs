@@ -49,6 +49,11 @@ pub trait Source: Send + Sync + 'static {
         false
     }
 
+    /// Whether the catalog may have rows of the scope that a store lacks. What it does not have then gets SERVFAIL.
+    fn is_incomplete(&self, _held: &Self::Held) -> bool {
+        false
+    }
+
     /// What differs between stores that give different answers; `None`: it has to be looked at each time.
     fn version(&self, _held: &Self::Held) -> Option<u64> {
         None

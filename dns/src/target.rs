@@ -1,6 +1,7 @@
 //! The names of services and the choice of their instances, for clients that get addresses by another protocol.
 
 use crate::name::{Asked, Subject};
+use crate::selection::{self, Selection};
 use crate::service;
 use crate::settings::{Settings, domain};
 use hickory_proto::rr::RecordType;
@@ -45,9 +46,11 @@ impl Target {
 
     /// Those of the service's instances that an SRV answer would list, with their ports.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
-        let port = |instance: &Instance| service::port(self.port.as_deref(), instance);
-        let has_tag = |instance: &Instance| self.tag.as_ref().is_none_or(|tag| service::has_tag(instance, tag));
-        let candidates = instances.filter(|instance| port(instance).is_some() && has_tag(instance));
+        let instances: Vec<_> = instances.collect();
+        let selection = Selection::of(self.tag.as_deref(), instances.iter().cloned());
+        let port = |instance: &Instance| selection::port(instance, self.port.as_deref(), selection.port);
+        let candidates =
+            instances.into_iter().filter(|instance| port(instance).is_some() && selection.includes(instance));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates);
         chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
     }

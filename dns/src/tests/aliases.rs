@@ -76,14 +76,14 @@ async fn partial_stores_give_the_answers_of_the_whole_catalog() {
 }
 
 #[tokio::test]
-async fn an_unavailable_target_fails_an_address_query_but_not_an_srv_query() {
+async fn an_unavailable_target_fails_an_address_query_and_is_no_srv_target() {
     let unavailable = Some(Scope::Service("postgres".to_owned()));
     let source = Partial { store: catalog(CATALOG), cached: false, unavailable };
     assert_eq!(response(&source, "store.service.consul. A").await, "SERVFAIL aa");
-    assert_eq!(
-        response(&source, "db.service.consul. SRV").await,
-        "NOERROR aa\ndb.service.consul. 0 SRV 1 1 1 postgres.service.consul."
-    );
+    assert_eq!(response(&source, "db.service.consul. SRV").await, "SERVFAIL aa");
+    let source = Partial { unavailable: Some(Scope::Service("db".to_owned())), ..source };
+    let mixed = response(&source, "mixed.service.consul. SRV").await;
+    assert!(mixed.contains("SRV 1 1 7 0a000007.addr") && !mixed.contains("db.service"), "{mixed}");
 }
 
 #[tokio::test]

@@ -8,5 +8,6 @@ pub(crate) mod fixture;
 mod handler;
 mod hostile;
 mod prepared;
+mod selection;
 mod sizes;
 mod sockets;
