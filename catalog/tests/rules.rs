@@ -248,6 +248,20 @@ fn the_list_of_services_moves_with_every_change_of_an_instance() {
 }
 
 #[test]
+fn the_list_of_services_moves_with_the_node_of_an_instance_and_with_no_other() {
+    let mut scene = Scene::default();
+    scene.register(service("a", "web", "web", &[]));
+    let list = Query::Services { meta: vec![] };
+    for (name, address, expected) in [("b", "10.0.0.2", 1), ("b", "10.0.0.3", 1), ("a", "10.0.0.4", 4)] {
+        let mut moved = node(name);
+        address.clone_into(&mut moved.node.address);
+        let applied = scene.register(moved);
+        assert!(list.watches().iter().any(|watch| applied.touched.watches.contains(watch)));
+        assert_eq!(scene.index(&list), expected, "{name} at {address}");
+    }
+}
+
+#[test]
 fn keys_know_their_deletions() {
     let mut scene = Scene::default();
     let get = Query::KvGet { key: "a/x".to_owned() };

@@ -349,6 +349,7 @@ impl Query {
             | Self::KvKeys { .. }
             | Self::Nodes { .. }
             | Self::Services { .. }
+            | Self::InstancesWithId(_)
             | Self::Node { .. }
             | Self::Dump { .. }
             | Self::ServiceNodes { .. }

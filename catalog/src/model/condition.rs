@@ -177,6 +177,8 @@ kinds! {
         "Stop other work on this machine, raise the agent's CPU quota, or move the server. Check also for swapping and for pauses of the virtual machine.";
     MassFailure "mass-failure" Warning "Many agents fail in gossip"
         "Check that the gossip port is open between all agents for TCP and UDP. Agents that still reach a server keep their services and sessions, and the others are marked as failed.";
+    ConnectionLimit "connection-limit" Warning "HTTP connections refused"
+        "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` and run `lictor reload`. Once it is set, it also counts the connections of blocking queries.";
 }
 
 #[cfg(test)]

@@ -182,6 +182,8 @@ pub enum Query {
     Acl(AclQuery),
     /// Something about the service mesh.
     Mesh(MeshQuery),
+    /// The instances that have this ID, on all nodes, without their checks.
+    InstancesWithId(String),
 }
 
 /// Which entries of the journal are wanted. Without `kind` and `about`, only the last write of each key is among them.
@@ -369,6 +371,7 @@ impl Query {
             Self::Txn { looks } => with(txn::run(store, looks, may), Rows::Txn),
             Self::Acl(query) => with(acl::run(store, query, may), Rows::Acl),
             Self::Mesh(query) => query.run(store, may),
+            Self::InstancesWithId(id) => with(services::with_id(store, id, may), Rows::Instances),
         }
     }
 
@@ -390,10 +393,9 @@ impl Query {
     #[must_use]
     pub fn watches(&self) -> Vec<Watch> {
         let name = |name: &str| Arc::from(&*folded(name));
-        let and_nodes = |watch, meta: &[_]| if meta.is_empty() { vec![watch] } else { vec![Watch::Nodes, watch] };
         match self {
             Self::Nodes { .. } => vec![Watch::Nodes],
-            Self::Services { meta } => and_nodes(Watch::Services, meta),
+            Self::Services { .. } | Self::InstancesWithId(_) => vec![Watch::Nodes, Watch::Services],
             Self::Node { name: node }
             | Self::HealthNode { name: node }
             | Self::History { node, .. }
@@ -403,7 +405,8 @@ impl Query {
             Self::ServiceNodes { name: service, .. }
             | Self::HealthService { name: service, .. }
             | Self::HealthChecks { service, .. } => vec![Watch::Service(name(service))],
-            Self::HealthState { meta, .. } => and_nodes(Watch::Checks, meta),
+            Self::HealthState { meta, .. } if meta.is_empty() => vec![Watch::Checks],
+            Self::HealthState { .. } => vec![Watch::Nodes, Watch::Checks],
             Self::Standings { .. } => vec![Watch::AnyNode],
             Self::Troubles => vec![Watch::AnyNode, Watch::Servers, Watch::Dependencies, Watch::Conditions],
             Self::Journal(_) => vec![Watch::Journal],

@@ -15,7 +15,7 @@ pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authoriz
         meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
     let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
-    (store.services.index.max(nodes), names)
+    (store.instances_index().max(nodes), names)
 }
 
 /// From the index of tags, which does not know nodes.
@@ -71,6 +71,14 @@ pub(super) fn instances(
         .map(|instance| with_virtual_address(store, instance))
         .collect();
     (index, found)
+}
+
+pub(super) fn with_id(store: &Store, id: &str, may: &dyn Authorizer) -> (Index, Vec<Instance>) {
+    let on_node = |node: &Arc<Node>| {
+        let service = store.service(&node.name, id).filter(|service| may_read_instance(may, service))?;
+        Some(Instance { node: Arc::clone(node), service: Arc::clone(service), checks: Vec::new() })
+    };
+    (store.instances_index(), store.nodes().filter_map(on_node).collect())
 }
 
 /// Instances of the service with this folded name, with their nodes, by node and id.

@@ -24,6 +24,7 @@ impl Query {
         match self {
             Self::Nodes { .. } | Self::Coordinates => sizes.nodes * ROW,
             Self::Services { .. } => sizes.instances * SKIPPED_ROW,
+            Self::InstancesWithId(_) => sizes.nodes * ROW,
             Self::Node { name } | Self::HealthNode { name } | Self::Dump { node: Some(name) } => node(store, name),
             Self::Dump { node: None } | Self::Standings { .. } => (sizes.nodes + sizes.instances + sizes.checks) * ROW,
             Self::ServiceNodes { name, .. }

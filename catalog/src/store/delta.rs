@@ -146,16 +146,7 @@ impl Store {
     /// Replaces everything on `nodes` in this partial store by `rows`: the fields of a [`Delta`] from its version.
     pub fn apply_delta(&mut self, nodes: &[Arc<str>], rows: &Self) {
         for node in nodes {
-            let services: Vec<_> = self.services.of_node(node).map(|service| service.id.folded()).collect();
-            for id in &services {
-                self.services.remove(node, id);
-            }
-            let checks: Vec<_> = self.checks.of_node(node).map(|check| check.id.folded()).collect();
-            for id in &checks {
-                self.checks.remove(node, id);
-            }
-            self.nodes.remove(node);
-            self.coordinates.remove(node);
+            self.drop_node(node);
         }
         let addresses = std::mem::take(&mut self.mesh.addresses);
         self.take_changes(rows);

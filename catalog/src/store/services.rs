@@ -38,10 +38,16 @@ pub(crate) struct Services {
 }
 
 impl super::Store {
-    /// The last change of any instance's own row.
+    /// The last change of any instance, or of the node that gives one its address. Gateways such as APISIX watch only the
+    /// list of services, and read all instances again when its index moves.
     #[doc(hidden)]
-    pub const fn instances_index(&self) -> Index {
-        self.services.index
+    pub fn instances_index(&self) -> Index {
+        if self.nodes.index <= self.services.index {
+            return self.services.index;
+        }
+        let changed = self.nodes().filter(|node| node.modify_index > self.services.index);
+        let with_instances = changed.filter(|node| self.services_of(&node.name).next().is_some());
+        with_instances.map(|node| node.modify_index).max().unwrap_or(self.services.index)
     }
 }
 

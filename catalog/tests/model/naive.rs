@@ -514,6 +514,14 @@ impl Naive {
                 }
                 Rows::Services(names.into_values().collect())
             }
+            Query::InstancesWithId(id) => {
+                let instance = |service: &Service| Instance {
+                    node: Arc::new(self.nodes[&fold(&service.node)].clone()),
+                    service: Arc::new(service.clone()),
+                    checks: Vec::new(),
+                };
+                Rows::Instances(self.services.values().filter(|row| fold(&row.id) == fold(id)).map(instance).collect())
+            }
             Query::History { .. } => unreachable!("these logs stay at feature level 1"),
             Query::Node { name } => Rows::Node(self.nodes.get(&fold(name)).map(|node| {
                 let services = self.services.iter().filter(|((on, _), _)| *on == fold(name));

@@ -341,6 +341,7 @@ pub(crate) fn queries() -> Vec<Query> {
         Query::HealthState { state: Some(Status::Warning), meta: vec![] },
         Query::HealthState { state: Some(Status::Passing), meta: vec![] },
     ];
+    queries.extend(["WEB", "db", "nothing"].map(|id| Query::InstancesWithId(id.to_owned())));
     for meta in [vec![], zone] {
         queries.push(Query::Nodes { meta: meta.clone() });
         queries.push(Query::Services { meta: meta.clone() });

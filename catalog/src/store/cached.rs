@@ -1,0 +1,139 @@
+//! Edits that an agent makes to its copies of partial stores. None of them applies to the replicated catalog.
+
+use super::nodes::NodeRow;
+use super::{Scope, Store};
+use crate::acl::Authorizer;
+use crate::model::{Check, CheckDefinition, Node, Service, folded};
+use crate::query::{self, HIDDEN, Instance};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+#[doc(hidden)]
+impl Store {
+    pub fn add_node(&mut self, node: &Arc<Node>) {
+        self.nodes.insert(NodeRow { node: Arc::clone(node), index: node.modify_index });
+    }
+
+    /// Adds an instance with its node and the checks of both, in place of older rows of these.
+    pub fn add_instance(&mut self, instance: &Instance) {
+        let node = instance.node.name.folded();
+        self.drop_checks(&node, "", |_| true);
+        self.drop_checks(&node, &instance.service.id.folded(), |_| true);
+        self.add_node(&instance.node);
+        self.services.insert(Arc::clone(&instance.service));
+        for check in &instance.checks {
+            self.checks.insert(Arc::clone(check));
+        }
+    }
+
+    /// Removes everything on the node with this folded name.
+    pub fn drop_node(&mut self, node: &str) {
+        let services: Vec<_> = self.services.of_node(node).map(|service| service.id.folded()).collect();
+        for id in &services {
+            self.services.remove(node, id);
+        }
+        let checks: Vec<_> = self.checks.of_node(node).map(|check| check.id.folded()).collect();
+        for id in &checks {
+            self.checks.remove(node, id);
+        }
+        self.nodes.remove(node);
+        self.coordinates.remove(node);
+    }
+
+    fn drop_checks(&mut self, node: &str, service: &str, is_dropped: impl Fn(&Check) -> bool) {
+        for check in self.checks.of_instance(node, service).to_vec().iter().filter(|check| is_dropped(check)) {
+            self.checks.remove(node, &check.id.folded());
+        }
+    }
+
+    /// This store with what an agent itself knows about its node in a scope; `None` if that is nothing. The permissions
+    /// decide about rows that the store does not show already.
+    pub fn with_own_rows<'a>(
+        &self,
+        scope: &Scope,
+        node: &Arc<Node>,
+        services: impl Iterator<Item = &'a Arc<Service>>,
+        checks: impl Iterator<Item = &'a Arc<Check>>,
+        permissions: &dyn Authorizer,
+    ) -> Option<Self> {
+        let key = node.name.folded();
+        if self.nodes.get(&key).is_none() && !permissions.node_read(&node.name) {
+            return None;
+        }
+        let is_node = match scope {
+            Scope::Node(name) => folded(name) == *key,
+            Scope::Address(address) => node.address.parse() == Ok(*address),
+            _ => false,
+        };
+        if is_node {
+            let mut store = self.clone();
+            store.add_node(node);
+            return Some(store);
+        }
+
+        let is_selected = self.selector(scope)?;
+        let is_visible = |service: &Service| {
+            permissions.service_read(&service.name)
+                || self.services.get(&key, &service.id.folded()).is_some_and(|shown| shown.name == service.name)
+        };
+        let own: Vec<_> = services.filter(|service| is_selected(service) && is_visible(service)).collect();
+        let listed: Vec<_> = self.services.of_node(&key).filter(|service| is_selected(service)).collect();
+        if own.is_empty() && listed.is_empty() {
+            return None;
+        }
+
+        let mut store = self.clone();
+        store.add_node(node);
+        // This includes `serfHealth`: the agent is alive, whatever the servers thought.
+        store.drop_checks(&key, "", |_| true);
+        for service in listed {
+            store.services.remove(&key, &service.id.folded());
+            // The agent cannot know what the leader and the monitors have decided.
+            store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_reachability());
+        }
+        let ids: BTreeSet<_> = own.iter().map(|service| &service.id).collect();
+        for check in checks.filter(|check| check.service_id.is_empty() || ids.contains(&check.service_id)) {
+            store.checks.insert(Arc::clone(check));
+        }
+        for service in own {
+            store.services.insert(Arc::clone(service));
+        }
+        Some(store)
+    }
+
+    /// Tells the instances that belong to a scope; `None` if no agent registers those.
+    fn selector(&self, scope: &Scope) -> Option<impl Fn(&Service) -> bool + use<>> {
+        let (name, is_mesh) = match scope {
+            Scope::Service(name) => (name.clone(), false),
+            Scope::Connect(name) => (name.clone(), true),
+            Scope::Prepared(name) => {
+                query::resolve(self, name).map(|query| (query.service.service, query.service.connect))?
+            }
+            Scope::Node(_) | Scope::Address(_) | Scope::Servers | Scope::Ingress(_) | Scope::Virtual(_) => return None,
+        };
+        let name = folded(&name).into_owned();
+        (name != "consul").then_some(move |service: &Service| match is_mesh {
+            true => service.mesh_name().is_some_and(|served| folded(&served) == name),
+            false => folded(&service.name) == name,
+        })
+    }
+
+    /// Removes from the definitions of checks everything that may be secret.
+    pub fn hide_definitions(&mut self) {
+        for check in self.checks.clone().iter() {
+            // An empty definition only marks a standalone check.
+            let Some(definition) = check.definition.as_deref().filter(|one| **one != CheckDefinition::default()) else {
+                continue;
+            };
+            let CheckDefinition { interval, timeout, deregister_after, .. } = *definition;
+            let body = HIDDEN.to_owned();
+            let hidden = CheckDefinition { interval, timeout, deregister_after, body, ..CheckDefinition::default() };
+            self.checks.insert(Arc::new(Check { definition: Some(Box::new(hidden)), ..Check::clone(check) }));
+        }
+    }
+
+    /// Whether [`Self::hide_definitions`] has removed anything.
+    pub fn has_hidden_definitions(&self) -> bool {
+        self.checks.iter().any(|check| check.definition.as_ref().is_some_and(|definition| definition.body == HIDDEN))
+    }
+}
