@@ -14,6 +14,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 const LOG: &str = "lictor_agent::runtime";
+const EVENT_DURATION: Duration = Duration::from_secs(60);
 
 /// The kinds that, when critical, can keep a live member from writing to the catalog.
 pub const BLOCKING_WRITES: [ConditionKind; 6] = {
@@ -43,6 +44,7 @@ pub enum Source {
     Verdicts,
     ConfigEntries,
     Admission,
+    Connections,
     /// The xDS stream with this number.
     Proxy(u64),
 }
@@ -77,6 +79,8 @@ pub const SYNC_PREFIX: &str = "lictor-sync/";
 #[derive(Debug, Default)]
 pub struct Conditions {
     found: Mutex<BTreeMap<(ConditionKind, Source), (Condition, Instant)>>,
+    /// When the finding of each source of events ends.
+    expiries: Mutex<BTreeMap<Source, Instant>>,
     logged: Mutex<Vec<Active>>,
 }
 
@@ -89,6 +93,21 @@ impl Conditions {
             let Some(key) = condition.kind().map(|kind| (kind, source)) else { continue };
             let since = earlier.get(&key).map_or(now, |(_, since)| *since);
             found.entry(key).or_insert((condition, since));
+        }
+    }
+
+    /// Reports something that has no end of its own, such as a refusal. The first report stands until there has been none
+    /// for a minute.
+    pub fn note_event(&self, source: Source, condition: impl FnOnce() -> Condition, now: Instant) {
+        let mut expiries = lock(&self.expiries);
+        if expiries.insert(source, now + EVENT_DURATION).is_none() {
+            self.set(source, [condition()], now);
+        }
+    }
+
+    pub(crate) fn expire_events(&self, now: Instant) {
+        for (source, _) in lock(&self.expiries).extract_if(.., |_, expiry| *expiry <= now) {
+            self.set(source, [], now);
         }
     }
 
@@ -231,5 +250,19 @@ mod tests {
         all.set(Source::Servers, [], at(9));
         all.set(Source::Servers, [Condition::new(NoLeader, "third")], at(10));
         assert_eq!(details(at(11)), ["no space"]);
+    }
+
+    #[test]
+    fn an_event_is_reported_until_a_minute_after_the_last_one() {
+        let all = Conditions::default();
+        let at = |seconds| Instant(0) + Duration::from_secs(seconds);
+        let details = |now| {
+            all.expire_events(now);
+            Vec::from_iter(all.active(now).into_iter().map(|active| active.condition.detail))
+        };
+        all.note_event(Source::Connections, || Condition::new(DiskFull, "first"), at(0));
+        all.note_event(Source::Connections, || Condition::new(DiskFull, "second"), at(30));
+        assert_eq!(details(at(89)), ["first"]);
+        assert!(details(at(90)).is_empty());
     }
 }

@@ -24,6 +24,8 @@ pub struct Options {
     discovery_max_stale: Duration,
     use_cache: bool,
     mass_failure_brake: bool,
+    has_connection_limit: bool,
+    default_deregister_after: Option<Duration>,
     monitor: MonitorConfig,
     wan: WanConfig,
     mesh: MeshBootstrap,
@@ -51,7 +53,7 @@ impl Options {
             |key, default| value(key).and_then(Value::as_i64).map_or(default, |port| port.try_into().unwrap_or(0));
         let range = |min, max, default: RangeInclusive<u16>| port(min, *default.start())..=port(max, *default.end());
         let defaults = PortRanges::default();
-        let max_stale = text("discovery_max_stale").and_then(|text| lictor_base::time::parse_duration(text).ok());
+        let duration = |key| text(key).and_then(|text| lictor_base::time::parse_duration(text).ok());
         Self {
             grpc: GrpcConfig::default(),
             recursors: Vec::new(),
@@ -69,9 +71,12 @@ impl Options {
                 incoming: !flag("encrypt_verify_incoming", true),
                 outgoing: !flag("encrypt_verify_outgoing", true),
             },
-            discovery_max_stale: max_stale.unwrap_or_default(),
+            discovery_max_stale: duration("discovery_max_stale").unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
             mass_failure_brake: flag("mass_failure_brake", true),
+            has_connection_limit: value("limits.http_max_conns_per_client").is_some(),
+            default_deregister_after: duration("default_deregister_critical_service_after")
+                .filter(|span| !span.is_zero()),
         }
     }
 
@@ -126,6 +131,16 @@ impl Options {
     /// Whether a leader looks for other evidence when many agents fail in gossip at once.
     pub const fn mass_failure_brake(&self) -> bool {
         self.mass_failure_brake
+    }
+
+    /// Whether `limits.http_max_conns_per_client` is set.
+    pub const fn has_connection_limit(&self) -> bool {
+        self.has_connection_limit
+    }
+
+    /// `default_deregister_critical_service_after`
+    pub const fn default_deregister_after(&self) -> Option<Duration> {
+        self.default_deregister_after
     }
 
     /// Zero if default reads go to the leader.

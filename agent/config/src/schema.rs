@@ -213,6 +213,7 @@ const TABLE: &[Row] = rows! {
     "data_dir" Text Works("") "[Directory](operations.md#data-directory) for persistent state. Required, except with `-dev` or `default_data_dir`.";
     "datacenter" Text Works("dc1") "Name of the datacenter: letters, digits, `-` and `_`.";
     "default_data_dir" Text Works("") "The `data_dir` if no file or flag sets that. The package and the image set it to `/var/lib/lictor`.";
+    "default_deregister_critical_service_after" Duration Works("0s") "`deregister_critical_service_after` for services that were registered over HTTP without one; 0 disables it.";
     "default_intention_policy" Text Works("") "`allow` or `deny`, for connections that no intention matches. By default `acl.default_policy` decides.";
     "default_query_time" Duration Works("5m") "Default `wait` of a blocking query.";
     "disable_anonymous_signature" Boolean Irrelevant("false") "Anonymises the update check.";
@@ -282,7 +283,7 @@ const TABLE: &[Row] = rows! {
     "leader_priority" Number Works("0") "With Paxos, elections [prefer](consensus.md#priorities) servers with a higher number.";
     "leave_on_terminate" Boolean Works("true") "Leaves the cluster on SIGTERM. Servers: `false`.";
     "license_path" Text Unused("") "License file (Consul Enterprise).";
-    "limits.http_max_conns_per_client" Number Works("200") "HTTP connections from one address; 0 is no limit.";
+    "limits.http_max_conns_per_client" Number Works("200") "HTTP connections from one address; 0 is no limit. Unless it is set, those of blocking queries have [a limit of their own](limits.md#http).";
     "limits.https_handshake_timeout" Duration Works("5s") "TLS handshake timeout.";
     "limits.kv_max_value_size" Number Works("524288") "Maximum KV value in bytes, up to 62 MiB.";
     "limits.request_limits.mode" OneOf("disabled permissive enforcing") Works("disabled") "Handling of requests above the rates: `permissive` counts them (`rpc.rate_limit.exceeded`), `enforcing` rejects them with 429.";

@@ -1,38 +1,116 @@
 //! Limits the open connections of each client address.
+//!
+//! Unless the limit is configured, connections that have carried a blocking query have a limit of their own, so that a
+//! scraper cannot lock out the other programs of its machine.
 
+use crate::os::open_files;
 use lictor_base::sync::lock;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Maximum number of watchers' connections from one address. All addresses together get half of the open files.
+const WATCHERS_MAX: usize = 4096;
+/// How often an ordinary request looks for a place. Each of a scraper's new connections holds one until its query is read.
+const ATTEMPTS: u32 = 10;
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of open connections of each address (`limits.http_max_conns_per_client`).
 #[derive(Debug)]
 pub struct ConnectionLimiter {
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
     /// 0 for no limit.
-    max: AtomicUsize,
-    open: Mutex<HashMap<IpAddr, usize>>,
+    max: usize,
+    /// For all addresses together; 0 if watchers count as ordinary connections.
+    watchers_max: usize,
+    watchers: usize,
+    open: HashMap<IpAddr, Counts>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+struct Counts {
+    ordinary: usize,
+    watchers: usize,
+}
+
+/// The limit that a connection counts toward.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Place {
+    Ordinary,
+    /// Also between its queries.
+    Watcher,
+    /// It has a watcher's place until its first request shows what it is.
+    Undecided,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub(crate) enum LimitError {
+    #[error("too many open connections; close some or raise limits.http_max_conns_per_client")]
+    Connections,
+    #[error(
+        "too many open connections for blocking queries; close some or set limits.http_max_conns_per_client higher"
+    )]
+    Watchers,
+}
+
+impl State {
+    fn take(&mut self, from: IpAddr, place: Place) -> bool {
+        let counts = self.open.entry(from).or_default();
+        if place == Place::Ordinary {
+            let has_room = self.max == 0 || counts.ordinary < self.max;
+            counts.ordinary += usize::from(has_room);
+            return has_room;
+        }
+        let has_room = counts.watchers < WATCHERS_MAX && self.watchers < self.watchers_max;
+        counts.watchers += usize::from(has_room);
+        self.watchers += usize::from(has_room);
+        has_room
+    }
+
+    fn release(&mut self, from: IpAddr, place: Place) {
+        let Some(counts) = self.open.get_mut(&from) else { return };
+        if place == Place::Ordinary {
+            counts.ordinary -= 1;
+        } else {
+            counts.watchers -= 1;
+            self.watchers -= 1;
+        }
+        if *counts == Counts::default() {
+            self.open.remove(&from);
+        }
+    }
+
+    /// Whether watchers that have no place of their own must leave the remaining ordinary ones to other requests.
+    fn is_half_full(&self, from: IpAddr) -> bool {
+        self.watchers_max > 0 && self.open.get(&from).is_some_and(|counts| counts.ordinary > self.max / 2)
+    }
 }
 
 impl ConnectionLimiter {
     pub fn new(max: usize) -> Self {
-        Self { max: AtomicUsize::new(max), open: Mutex::default() }
+        Self { state: Mutex::new(State { max, ..State::default() }) }
     }
 
     /// Changes the limit. Open connections stay.
     pub fn limit(&self, max: usize) {
-        self.max.store(max, Ordering::Relaxed);
+        lock(&self.state).max = max;
+    }
+
+    /// Sets whether the connections of blocking queries have a limit of their own.
+    pub(crate) fn separate_watchers(&self, are_separate: bool) {
+        let files = open_files::limit().map_or(WATCHERS_MAX, |files| usize::try_from(files / 2).unwrap_or(usize::MAX));
+        lock(&self.state).watchers_max = if are_separate { files } else { 0 };
     }
 
     pub(crate) fn acquire(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
-        let mut open = lock(&self.open);
-        let count = open.entry(from).or_default();
-        let max = self.max.load(Ordering::Relaxed);
-        if max > 0 && *count >= max {
-            return None;
-        }
-        *count += 1;
-        Some(ConnectionPermit { connections: Arc::clone(self), from })
+        let mut state = lock(&self.state);
+        let place = [Place::Ordinary, Place::Undecided].into_iter().find(|place| state.take(from, *place))?;
+        Some(ConnectionPermit { connections: Arc::clone(self), from, place: Mutex::new(place) })
     }
 }
 
@@ -40,16 +118,100 @@ impl ConnectionLimiter {
 pub(crate) struct ConnectionPermit {
     connections: Arc<ConnectionLimiter>,
     from: IpAddr,
+    place: Mutex<Place>,
+}
+
+impl ConnectionPermit {
+    pub(crate) const fn address(&self) -> IpAddr {
+        self.from
+    }
+
+    /// Decides whether the connection may carry a request, which is or starts a watch or is an ordinary one.
+    pub(crate) async fn admit(&self, is_watch: bool) -> Result<(), LimitError> {
+        for _ in 0..ATTEMPTS {
+            match self.try_admit(is_watch) {
+                // Boxed, so that it does not make every waiting query larger.
+                Err(LimitError::Connections) => Box::pin(tokio::time::sleep(ATTEMPT_INTERVAL)).await,
+                result => return result,
+            }
+        }
+        self.try_admit(is_watch)
+    }
+
+    fn try_admit(&self, is_watch: bool) -> Result<(), LimitError> {
+        let mut place = lock(&self.place);
+        let wanted = match (*place, is_watch) {
+            (Place::Watcher, _) | (Place::Ordinary, false) => return Ok(()),
+            (Place::Undecided, true) => {
+                *place = Place::Watcher;
+                return Ok(());
+            }
+            (Place::Undecided, false) => Place::Ordinary,
+            (Place::Ordinary, true) => Place::Watcher,
+        };
+        let mut state = lock(&self.connections.state);
+        if state.take(self.from, wanted) {
+            state.release(self.from, std::mem::replace(&mut *place, wanted));
+            return Ok(());
+        }
+        match wanted {
+            Place::Watcher if state.is_half_full(self.from) => Err(LimitError::Watchers),
+            Place::Watcher => Ok(()),
+            Place::Ordinary | Place::Undecided => Err(LimitError::Connections),
+        }
+    }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut open = lock(&self.connections.open);
-        if let Some(count) = open.get_mut(&self.from) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.from);
-            }
+        let place = *lock(&self.place);
+        lock(&self.connections.state).release(self.from, place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    fn limiter(watchers_max: usize) -> Arc<ConnectionLimiter> {
+        Arc::new(ConnectionLimiter { state: Mutex::new(State { max: 4, watchers_max, ..State::default() }) })
+    }
+
+    /// Opens connections with one request each until one is refused.
+    fn fill(limiter: &Arc<ConnectionLimiter>, is_watch: bool) -> Vec<ConnectionPermit> {
+        std::iter::from_fn(|| limiter.acquire(CLIENT).filter(|permit| permit.try_admit(is_watch).is_ok())).collect()
+    }
+
+    #[test]
+    fn watchers_are_bounded_and_leave_room_for_other_requests() {
+        for (watchers_max, expected) in [(10, 12), (100_000, WATCHERS_MAX + 2)] {
+            let limiter = limiter(watchers_max);
+            let watchers = fill(&limiter, true);
+            assert_eq!((watchers.len(), fill(&limiter, false).len()), (expected, 2));
+            assert_eq!(watchers[0].try_admit(false), Ok(()));
+            drop(watchers);
+            let state = lock(&limiter.state);
+            assert_eq!((state.open.len(), state.watchers), (0, 0));
         }
+    }
+
+    #[test]
+    fn a_connection_beyond_the_limit_may_only_watch_until_another_closes() {
+        let limiter = limiter(10);
+        let mut ordinary = fill(&limiter, false);
+        assert_eq!((ordinary.len(), fill(&limiter, true).len()), (4, 10));
+        let extra = limiter.acquire(CLIENT).unwrap();
+        assert_eq!(extra.try_admit(false), Err(LimitError::Connections));
+        ordinary.pop();
+        assert_eq!(extra.try_admit(false), Ok(()));
+    }
+
+    #[test]
+    fn a_configured_limit_counts_every_connection() {
+        let limiter = limiter(0);
+        let watchers = fill(&limiter, true);
+        assert_eq!((watchers.len(), fill(&limiter, false).len()), (4, 0));
     }
 }

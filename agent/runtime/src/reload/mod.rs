@@ -93,11 +93,13 @@ impl Reloadable {
     ) -> Result<Self, ApplyError> {
         claims::configure(&dispatcher.handle, &config.tls, &tls)?;
         dispatcher.followed.lock().configure(&config.dns_config);
+        let connections = Arc::new(ConnectionLimiter::new(config.limits.http_max_conns_per_client));
+        connections.separate_watchers(!options.has_connection_limit());
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
             dns: Arc::new(ArcSwap::from_pointee(dns_settings(config, options)?)),
             staleness: Arc::new(ArcSwap::from_pointee(Staleness::of(&config.dns_config))),
-            connections: Arc::new(ConnectionLimiter::new(config.limits.http_max_conns_per_client)),
+            connections,
             tls,
             log_level,
         })
@@ -145,6 +147,7 @@ impl Reloadable {
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);
         self.connections.limit(config.limits.http_max_conns_per_client);
+        self.connections.separate_watchers(!options.has_connection_limit());
         self.dispatcher.state.monitoring().configure(options.monitor().clone());
         self.dispatcher.rates.set(config.limits.rates);
         self.apply_metric_filters(&config.telemetry);

@@ -5,5 +5,6 @@ pub mod lenient;
 pub mod local;
 pub mod metrics;
 pub mod page;
+mod refusal;
 pub mod server;
 pub mod watch;

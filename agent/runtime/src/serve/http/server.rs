@@ -4,18 +4,17 @@
 use super::authorized::AuthorizedBody;
 use super::lenient::LenientUrls;
 use super::metrics::MetricsStream;
-use super::{page, watch};
+use super::{page, refusal, watch};
 use crate::body::slices::SlicedBody;
 use crate::body::{BodyError, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::limits::HEADERS_MAX;
-use crate::limits::connections::ConnectionLimiter;
+use crate::limits::connections::{ConnectionLimiter, ConnectionPermit, LimitError};
 use crate::limits::quota::Permit;
 use crate::net::idle::unless_silent;
 use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::net::listener;
 use crate::os::task;
-use crate::os::throttle::throttled;
 use crate::os::unix_socket::UnixListener;
 use crate::tls::{Stream, Tls, begins_tls};
 use bytes::Bytes;
@@ -41,7 +40,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 
 /// Maximum time until the head of a client's next request is complete. It applies to idle connections too, and is
 /// longer than clients keep those open (Go: 90 s): if the server closed first, it might close while a request arrives.
@@ -55,12 +53,6 @@ const HEAD_MAX: usize = 64 << 10;
 const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 48\r\n\r\n\
                              Client sent an HTTP request to an HTTPS server.\n";
 
-/// The response to a connection beyond `limits.http_max_conns_per_client`.
-const TOO_MANY_CONNECTIONS: &str = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 91\r\n\r\n\
-                        Your IP has too many open connections; close some or raise limits.http_max_conns_per_client";
-/// Maximum number of connections that are being sent [`TOO_MANY_CONNECTIONS`]. Further ones are closed at once.
-const REFUSALS_MAX: usize = 64;
-
 /// Serves a TCP port until the task is dropped; over HTTPS if there is `tls`.
 pub async fn serve_tcp(
     listener: TcpListener,
@@ -71,8 +63,8 @@ pub async fn serve_tcp(
     loop {
         let (stream, peer) = listener::next_client(|| listener.accept()).await;
         let Some(permit) = connections.acquire(peer.ip()) else {
-            throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
-            refuse_connection(stream, tls.clone());
+            refusal::report(&dispatcher, peer.ip(), LimitError::Connections);
+            refusal::close(stream, tls.clone());
             continue;
         };
         let _ = stream.set_nodelay(true);
@@ -82,40 +74,18 @@ pub async fn serve_tcp(
             match tls {
                 None => {
                     if let Some(builder) = detect_version(&stream).await {
-                        serve_connection(stream, builder, Some(peer.ip()), dispatcher).await;
+                        serve_connection(stream, builder, Some(permit), dispatcher).await;
                     }
                 }
                 // On the heap, so that connections without TLS do not reserve memory for it.
-                Some(tls) => Box::pin(serve_https(stream, &tls, peer.ip(), dispatcher)).await,
+                Some(tls) => Box::pin(serve_https(stream, &tls, permit, dispatcher)).await,
             }
-            drop(permit);
         });
     }
 }
 
-/// Tells a client that it has too many connections. It gets little time, since it may be flooding the agent.
-fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
-    static REFUSALS: Semaphore = Semaphore::const_new(REFUSALS_MAX);
-    let Ok(permit) = REFUSALS.try_acquire() else { return };
-    task::spawn(tokio::time::timeout(DISCARD_TIME, async move {
-        let _permit = permit;
-        if let Some(tls) = tls {
-            let mut secured = tls.accept(stream, DISCARD_TIME).await?;
-            if secured.get_ref().1.alpn_protocol() != Some(b"h2") {
-                secured.write_all(TOO_MANY_CONNECTIONS.as_bytes()).await.ok()?;
-            }
-            secured.shutdown().await.ok()?;
-            stream = secured.into_inner().0;
-        } else {
-            stream.write_all(TOO_MANY_CONNECTIONS.as_bytes()).await.ok()?;
-        }
-        linger::close(stream).await;
-        Some(())
-    }));
-}
-
 /// Serves a connection over HTTPS, and refuses plain HTTP.
-async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<Dispatcher>) {
+async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit, dispatcher: Arc<Dispatcher>) {
     let limit = dispatcher.handle.facts.config.limits.https_handshake;
     match tokio::time::timeout(limit, begins_tls(&stream)).await {
         Ok(Some(true)) => {}
@@ -128,7 +98,7 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher:
     if let Some((stream, session)) = tls.accept_session(stream, limit).await {
         let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY_VERSION } else { &HTTP1_ONLY };
         tokio::select! {
-            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Some(from), dispatcher) => {}
+            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Some(permit), dispatcher) => {}
             () = session.ended(tls) => {}
         }
     }
@@ -185,32 +155,35 @@ fn new_builder() -> ConnectionBuilder {
 async fn serve_connection<S>(
     stream: S,
     builder: &'static ConnectionBuilder,
-    source: Option<IpAddr>,
+    permit: Option<ConnectionPermit>,
     dispatcher: Arc<Dispatcher>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let has_request = Arc::new(AtomicBool::new(false));
-    let service = service_fn({
-        let has_request = Arc::clone(&has_request);
-        move |request| {
-            has_request.store(true, Ordering::Relaxed);
-            let dispatcher = Arc::clone(&dispatcher);
-            async move { Ok::<_, Infallible>(serve_request(request, source, &dispatcher).await) }
-        }
+    let connection = Arc::new(Connection { dispatcher, permit, has_request: AtomicBool::new(false) });
+    let service = service_fn(|request| {
+        connection.has_request.store(true, Ordering::Relaxed);
+        let connection = Arc::clone(&connection);
+        async move { Ok::<_, Infallible>(serve_request(request, &connection).await) }
     });
     let serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
-    unless_silent(serving, || has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
+    unless_silent(serving, || connection.has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
+}
+
+/// What the requests of one connection share.
+struct Connection {
+    dispatcher: Arc<Dispatcher>,
+    /// `None` unless it is one of TCP.
+    permit: Option<ConnectionPermit>,
+    has_request: AtomicBool,
 }
 
 type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
 type HttpResponse = Response<Either<SlicedBody, StreamedBody>>;
 
-async fn serve_request(
-    request: Request<Incoming>,
-    source: Option<IpAddr>,
-    dispatcher: &Arc<Dispatcher>,
-) -> HttpResponse {
+async fn serve_request(request: Request<Incoming>, connection: &Connection) -> HttpResponse {
+    let dispatcher = &connection.dispatcher;
+    let source = connection.permit.as_ref().map(ConnectionPermit::address);
     let facts = &dispatcher.handle.facts;
     let (head, body) = request.into_parts();
     let refuse = |reply| {
@@ -218,6 +191,13 @@ async fn serve_request(
         let path = head.uri.path();
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
+    if let Some(permit) = &connection.permit
+        && let Err(error) = permit.admit(is_watch(&head)).await
+    {
+        refusal::report(dispatcher, permit.address(), error);
+        discard(body).await;
+        return closing(refuse(Reply::text(429, refusal::text(error))));
+    }
     if let Some(refused) = refuse_cross_site(&head, dispatcher) {
         return refuse(refused);
     }
@@ -235,13 +215,8 @@ async fn serve_request(
     let gzip = call.gzip;
     let (_permit, streamed) = match receive_body(&mut call, body, dispatcher).await {
         Ok(received) => received,
-        Err(refused) => {
-            let mut response = refuse(refused);
-            // The connection ends with the unread rest of the body. The client must know, or it would send its next
-            // request on it.
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-            return response;
-        }
+        // The connection ends with the unread rest of the body.
+        Err(refused) => return closing(refuse(refused)),
     };
     let audit = dispatcher.begin_audit(&call).await;
     let mut reply = dispatcher.serve(call).await;
@@ -260,6 +235,19 @@ async fn serve_request(
         Some(body) => respond(reply, false).map(|_empty| Either::Right(body)),
         None => respond(reply, gzip),
     }
+}
+
+/// Tells the client not to send its next request on this connection.
+fn closing(mut response: HttpResponse) -> HttpResponse {
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+/// Whether a request is a blocking query, or the first of a series: scrapers send `wait` before they have an index.
+fn is_watch(head: &Parts) -> bool {
+    let mut names =
+        head.uri.query().into_iter().flat_map(|query| query.split('&')).filter_map(|pair| pair.split_once('='));
+    head.method == http::Method::GET && names.any(|(name, _)| matches!(name, "index" | "wait" | "hash"))
 }
 
 /// Reads the body into the call, or returns it if its route streams it. The permit covers the request's memory.
