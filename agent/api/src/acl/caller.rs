@@ -20,6 +20,11 @@ impl Permissions {
         Rights::new(false, &[]).into()
     }
 
+    /// `None` if everything is allowed.
+    pub(crate) fn rights(&self) -> Option<&Rights> {
+        self.0.as_ref().map(|(rights, _)| &**rights)
+    }
+
     #[doc(hidden)]
     pub fn reads_any(&self, resource: Resource) -> bool {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_any(resource))

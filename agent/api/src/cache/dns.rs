@@ -1,7 +1,9 @@
 //! The rows behind DNS answers, as the agent's DNS token may see them.
 //!
 //! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
+//! Rows that no leader has confirmed lately are completed by what else the agent knows.
 
+use super::outage::{self, KnownRows};
 use super::{remote, rows};
 use crate::authorize::identify_locally;
 use crate::forward::confirmed_view;
@@ -27,6 +29,7 @@ pub struct DnsRows {
     origin: Origin,
     age: Duration,
     version: u64,
+    is_incomplete: bool,
 }
 
 enum Origin {
@@ -40,6 +43,12 @@ impl DnsRows {
     #[doc(hidden)]
     pub fn fresh_version(&self) -> Option<u64> {
         (self.age < STALE).then_some(self.version)
+    }
+
+    /// See [`lictor_dns::Source::is_incomplete`].
+    #[doc(hidden)]
+    pub const fn is_incomplete(&self) -> bool {
+        self.is_incomplete
     }
 }
 
@@ -57,7 +66,13 @@ impl Deref for DnsRows {
 
 impl From<CachedRows> for DnsRows {
     fn from(CachedRows { store, age, version }: CachedRows) -> Self {
-        Self { origin: Origin::Partial(store), age, version }
+        Self { origin: Origin::Partial(store), age, version, is_incomplete: false }
+    }
+}
+
+impl From<KnownRows> for DnsRows {
+    fn from(KnownRows { rows, is_incomplete }: KnownRows) -> Self {
+        Self { is_incomplete, ..rows.into() }
     }
 }
 
@@ -67,6 +82,7 @@ impl From<RemoteRows> for DnsRows {
             age: if remote.is_stale { STALE } else { remote.source_age },
             origin: Origin::Remote(remote),
             version: 0,
+            is_incomplete: false,
         }
     }
 }
@@ -87,7 +103,11 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     pub fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
-            return Ok(state.cache().cached(host, scope, max_age).map(DnsRows::from));
+            let view = state.cache().cached(host, scope, max_age);
+            // Other views have only some instances of a service, which is no reason to skip the servers.
+            let needs_no_fetch =
+                view.is_some() || (matches!(scope, Scope::Node(_)) && state.cache().lock().is_offline());
+            return Ok(if needs_no_fetch { self.client_rows(scope, view) } else { None });
         }
         let view = host.view();
         let now = host.now();
@@ -99,14 +119,14 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         if !view.caught_up || age > max_age {
             return Ok(None);
         }
-        self.own_rows(view, scope, age).map(Some)
+        self.replica_rows(view, scope, age).map(Some)
     }
 
     /// Waits for the rows for which [`Self::load`] returned `None`.
     pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
-            return state.cache().fetch(host, scope, max_age).await.map(DnsRows::from).ok_or(Unavailable);
+            return self.client_rows(scope, state.cache().fetch(host, scope, max_age).await).ok_or(Unavailable);
         }
         unless(sleep(host, FRESH_TIMEOUT), self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
     }
@@ -132,6 +152,13 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
     }
 
+    fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {
+        match view {
+            Some(view) if view.age < STALE => Some(view.into()),
+            view => outage::known_rows(self.host, self.state.cache(), scope, view, self.max_age).map(DnsRows::from),
+        }
+    }
+
     async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
         let Self { host, state, max_age } = *self;
         if let Some(Ok(rows)) = unless(sleep(host, LEADER_TIMEOUT), state.cache().fetch_from_leader(host, scope)).await
@@ -148,22 +175,28 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         }
         let view = host.view();
         let age = view.age(host.now());
-        self.own_rows(view, scope, age)
+        self.replica_rows(view, scope, age)
     }
 
     /// The rows from this server's replica that the DNS token may see. Fails if the token does not exist.
-    fn own_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
+    fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
+        let Self { host, state, .. } = *self;
         let version = view.applied.0;
-        if !self.host.speakers().enabled() {
-            return Ok(DnsRows { origin: Origin::Replica(view), age, version });
-        }
-        let token = self.host.speakers().secret_for_dns();
-        let rows = match scope {
+        let token = || host.speakers().secret_for_dns();
+        let caller = || identify_locally(host, &view, &token());
+        let origin = match scope {
+            _ if !host.speakers().enabled() => Ok(Origin::Replica(Arc::clone(&view))),
             // The query may have a token of its own.
-            Scope::Prepared(_) => rows::visible_rows(self.host, &view, scope, &token).map(Arc::new),
-            _ => identify_locally(self.host, &view, &token)
-                .map(|caller| self.state.server_views.get(&view, &caller.may, scope)),
+            Scope::Prepared(_) => rows::visible_rows(host, &view, scope, &token()).map(Arc::new).map(Origin::Partial),
+            _ => caller().map(|caller| Origin::Partial(state.server_views.get(&view, &caller.may, scope))),
         };
-        Ok(DnsRows { origin: Origin::Partial(rows.or(Err(Unavailable))?), age, version })
+        let mut rows = DnsRows { origin: origin.or(Err(Unavailable))?, age, version, is_incomplete: false };
+        if age >= STALE
+            && let Ok(caller) = caller()
+            && let Some(store) = outage::with_own_rows(host, &rows, scope, &caller.may)
+        {
+            rows.origin = Origin::Partial(Arc::new(store));
+        }
+        Ok(rows)
     }
 }

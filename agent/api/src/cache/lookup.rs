@@ -24,7 +24,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
 /// How long a server reuses the rows that it has fetched from the leader.
 const LEADER_ROWS_TTL: Duration = Duration::from_millis(250);
 /// The age assumed for a server that has no quorum and reports none. Only a `max_stale` meant as unlimited accepts it.
-const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(super) const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Allowed age of the rows behind an answer.
 #[derive(Clone, Copy, Debug)]
@@ -61,15 +61,12 @@ impl ClientCache {
         let substitute = self.substitute(scope, host.now());
         let mut entries = self.lock();
         let key = substitute.as_ref().unwrap_or(scope);
+        // The owner of an address cannot be subscribed to.
         let view = match entries.get(key, host.now()) {
-            Some(view) => {
-                Some(view).filter(|view| (view.age < STALE && entries.server.is_some()) || entries.has_existed(key))
-            }
-            // The owner of an address cannot be subscribed to.
             None if matches!(scope, Scope::Address(_)) && !entries.has_existed(key) => {
                 just_fetched(&entries, key, host.now())
             }
-            None => None,
+            view => view,
         };
         view.filter(|view| {
             view.age <= max_age && view.store.covers(scope) && is_authorized(host, &entries, view, STALE)
@@ -93,7 +90,7 @@ impl ClientCache {
         let substitute = self.substitute(scope, host.now());
         let mut entries = self.lock();
         let key = substitute.as_ref().unwrap_or(scope);
-        let view = entries.last(key, host.now()).filter(|_| entries.has_existed(key));
+        let view = entries.last(key, host.now());
         view.filter(|view| view.store.covers(scope) && is_authorized(host, &entries, view, Duration::ZERO))
     }
 
@@ -121,15 +118,22 @@ impl ClientCache {
         let is_repeated = self.lock().peek(scope, host.now()).is_some();
         let mut fetched = None;
         unless(sleep(host, FETCH_TIMEOUT), self.fetch_once(host, scope, max_age, &mut fetched)).await;
-        let has_existed = self.lock().has_existed(scope);
-        let cached = self.lock().last(scope, host.now()).filter(|_| has_existed);
-        // Random names are not worth a subscription, and are rarely repeated.
-        let should_subscribe = cached.is_some() || (fetched.is_some() && (has_existed || is_repeated));
+        let cached = self.lock().last(scope, host.now());
+        let is_worth_following = || {
+            let entries = self.lock();
+            let is_followable = entries.peek(scope, host.now()).is_some() && !matches!(scope, Scope::Address(_));
+            // Random names are rarely repeated, and must not each cost a subscription.
+            entries.has_existed(scope) || is_repeated || (is_followable && entries.has_few_missing_names(host.now()))
+        };
+        let should_subscribe = cached.is_some() || (fetched.is_some() && is_worth_following());
         if should_subscribe && !max_age.is_zero() {
             self.want(|entries| entries.want(scope.clone(), host.now()));
         }
-        let ttl = if fetched.is_some() { host.speakers().config().ttl.max(STALE) } else { STALE };
-        fetched.or(cached).filter(|view| view.age <= max_age && is_authorized(host, &self.lock(), view, ttl))
+        let is_usable = |view: &CachedRows, ttl| view.age <= max_age && is_authorized(host, &self.lock(), view, ttl);
+        match fetched {
+            Some(view) => is_usable(&view, host.speakers().config().ttl.max(STALE)).then_some(view),
+            None => cached.filter(|view| is_usable(view, STALE)).map(CachedRows::into_stale),
+        }
     }
 
     /// Fetches a view, or shares the result of a running fetch, and limits the rate for missing names. The result is
@@ -205,6 +209,7 @@ impl ClientCache {
         if matches!(update.content, Content::Rows { .. }) {
             self.lock().has_mesh = rows.feature_level() >= MESH_LEVEL;
         }
+        rows.hide_definitions();
         if let Some(own) = own_coordinate(host) {
             rows.place(own);
         }
@@ -253,7 +258,7 @@ pub fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
 }
 
 /// Whether the permissions that a view was filtered with still apply. After `ttl`, `down_policy` decides.
-fn is_authorized<H: Host>(host: &H, entries: &Entries, view: &CachedRows, ttl: Duration) -> bool {
+pub(super) fn is_authorized<H: Host>(host: &H, entries: &Entries, view: &CachedRows, ttl: Duration) -> bool {
     let config = host.speakers().config();
     let denied = config.enabled && view.age >= ttl && config.down == DownPolicy::Deny;
     !denied && entries.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)

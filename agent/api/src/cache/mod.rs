@@ -3,6 +3,7 @@
 pub mod dns;
 pub mod lookup;
 mod missing;
+mod outage;
 pub(crate) mod reads;
 pub(crate) mod remote;
 pub mod rows;

@@ -4,7 +4,7 @@
 //! its last response cached under its token. For `?cached`, a blocking query keeps that current (`tasks::refresh`).
 
 use crate::acl::Permissions;
-use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
+use crate::call::{Consistency, Method, Params, Plan, Read, Reply, Subject};
 use crate::forward::{RequestContext, Wait};
 use crate::host::Host;
 use crate::http::answer::{self, Freshness};
@@ -43,8 +43,27 @@ const DISCOVERY: [&str; 8] = [
 const MESH: [&str; 3] = ["/v1/discovery-chain/{service}", "/v1/connect/intentions/match", "/v1/connect/ca/roots"];
 const DATACENTERS: &str = "/v1/catalog/datacenters";
 const EXECUTE: &str = "/v1/query/{id}/execute";
-/// The parameters that do not select rows.
-const MODES: [&str; 8] = ["cached", "stale", "max_stale", "leader", "consistent", "index", "wait", "token"];
+/// The parameters on which those responses depend. Any other one makes no new entry, such as a client's timestamp.
+const SELECTORS: [&str; 18] = [
+    "by",
+    "compile-dc",
+    "connect",
+    "datacenter",
+    "dc",
+    "filter",
+    "limit",
+    options::MERGE_CENTRAL_CONFIG,
+    "name",
+    "near",
+    "node-meta",
+    "passing",
+    "peer",
+    "pem",
+    "pretty",
+    "sg",
+    "tag",
+    buckets::PARAMETER,
+];
 /// Maximum length of the name of a view, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
 const REFRESH_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -118,14 +137,16 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if call.method != Method::Get || !is_cacheable || options::blocking(host.facts(), call).is_err() {
             return None;
         }
-        let params = call.params.iter().filter(|(name, _)| !MODES.contains(name));
+        let is_near_client = route == EXECUTE || call.params.get("near") == Some("_ip");
+        let selects = |name: &str| SELECTORS.contains(&name) || (is_near_client && name == Params::FORWARDED_FOR);
+        let params = call.params.iter().filter(|(name, _)| selects(name));
         let params = params.map(|(name, value)| (name, if name == buckets::PARAMETER { "" } else { value }));
         let key = ReadKey {
             token: if host.speakers().enabled() { request.secret.clone() } else { String::new() },
             path: call.path.clone(),
             params: params.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             gzip: call.gzip,
-            source: call.source.filter(|_| route == EXECUTE || call.params.get("near") == Some("_ip")),
+            source: call.source.filter(|_| is_near_client),
         };
         let limits = AgeLimits::of(call).ok()?;
         // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
@@ -137,9 +158,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     pub(crate) fn current(&self) -> Option<Reply> {
         let Self { host, limits, .. } = self;
         let acl = host.speakers().config();
-        if !acl.enabled
-            && let Some((scope, read)) = self.view_read()
-        {
+        if let Some((scope, read)) = self.exact_view_read() {
             let rows = host.held(&scope, false);
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
                 host.want(scope);
@@ -174,8 +193,12 @@ impl<'a, H: Host> CacheableRead<'a, H> {
 
     /// The newest response that may be served during an outage.
     pub(crate) fn last(&self) -> Option<Reply> {
-        let from_view = self.last_view().map(|(read, rows)| (self.evaluate(read, &rows, false), rows.age));
         let response = self.last_response().map(|(reply, age)| (self.with_age(reply, age, false), age));
+        let from_view = self.last_view().and_then(|(read, rows)| {
+            let reply = self.evaluate(read, &rows, false);
+            let is_newer = response.as_ref().is_none_or(|(response, _)| reply.index() > response.index());
+            (is_newer || !rows.store.has_hidden_definitions()).then_some((reply, rows.age))
+        });
         let newest = from_view.into_iter().chain(response).max_by_key(|(reply, age)| (reply.index(), Reverse(*age)));
         newest.map(|(reply, _)| reply)
     }
@@ -194,8 +217,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return reply;
         }
         let blocks = ![EXECUTE, DATACENTERS].contains(&self.request.route.pattern.template());
-        let has_view = || !self.host.speakers().enabled() && self.view_read().is_some();
-        let needs_refresh = self.limits.is_cached && blocks && !has_view();
+        let needs_refresh = self.limits.is_cached && blocks && self.exact_view_read().is_none();
         if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
             entries.start_refresh(&self.key, self.host.now());
         }
@@ -286,6 +308,17 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         Some((read, self.host.held(&scope, true).filter(|rows| rows.age < self.limits.in_outage())?))
     }
 
+    /// As [`Self::view_read`], if the result is what a server would respond. Views lack the definitions of checks.
+    fn exact_view_read(&self) -> Option<(Scope, Read)> {
+        if self.host.speakers().enabled() {
+            return None;
+        }
+        let lacks_definitions =
+            |scope| self.host.held(scope, true).is_some_and(|rows| rows.store.has_hidden_definitions());
+        let (scope, read) = self.view_read()?;
+        (!lacks_definitions(&scope)).then_some((scope, read))
+    }
+
     /// The view that has all rows of this read.
     fn view_read(&self) -> Option<(Scope, Read)> {
         let Self { host, request, .. } = *self;
@@ -363,6 +396,16 @@ mod tests {
         ] {
             let reply = result("dc1", "5").with(MISSING, "dc3, dc2").with(LAST_CONTACT, age_ms);
             assert_eq!(supersedes(&result(datacenter, index), &reply), expected, "{datacenter} {index} {age_ms}");
+        }
+    }
+
+    #[test]
+    fn every_documented_parameter_selects_rows_or_is_a_mode() {
+        let modes = ["cached", "consistent", "index", "max_stale", "stale", "wait"];
+        let is_cached = |template| DISCOVERY.contains(&template) || MESH.contains(&template);
+        let routes = crate::http::routes::ROUTES.iter().filter(|route| is_cached(route.pattern.template()));
+        for param in routes.flat_map(|route| route.doc.params.concat()) {
+            assert!(SELECTORS.contains(&param.name) || modes.contains(&param.name), "{}", param.name);
         }
     }
 }

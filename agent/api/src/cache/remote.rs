@@ -91,8 +91,10 @@ pub(super) async fn fetch<H: Host>(
     let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
     let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
     let may_be_stale = !has_expired && (is_slow || !host.facts().config.server);
-    let stale =
-        last.filter(|(rows, age)| may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0);
+    let is_usable = |(rows, age): &(RemoteRows, Duration)| {
+        may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0
+    };
+    let stale = last.filter(is_usable).or_else(|| cache.lock().remote_node(&key, host.now()).filter(is_usable));
     let timeout = match &stale {
         // No new fetch yet, so that this view occupies a slow link at most half of the time.
         Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
@@ -178,13 +180,17 @@ async fn request<H: Host>(
         relayed(host, datacenter, request).await
     };
     match part {
-        Ok(Part { datacenter, rows, age }) => Ok(RemoteRows {
-            source_age: age,
-            datacenter: datacenter.into(),
-            store: Arc::new(rows.into_inner()),
-            is_stale: false,
-            duration: host.now().since(fetch.requested),
-        }),
+        Ok(Part { datacenter, rows, age }) => {
+            let mut store = rows.into_inner();
+            store.hide_definitions();
+            Ok(RemoteRows {
+                source_age: age,
+                datacenter: datacenter.into(),
+                store: Arc::new(store),
+                is_stale: false,
+                duration: host.now().since(fetch.requested),
+            })
+        }
         Err(WanError::Unknown) if is_configured(host, datacenter) => Err(Unserved::Unreachable.into()),
         Err(error) => Err(error),
     }

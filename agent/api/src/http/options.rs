@@ -31,7 +31,7 @@ pub fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Field
     read_as(context, call, query, Encoding { form, filter, near: near(context, call), ..Encoding::default() })
 }
 
-pub(super) const MERGE_CENTRAL_CONFIG: &str = "merge-central-config";
+pub(crate) const MERGE_CENTRAL_CONFIG: &str = "merge-central-config";
 
 /// The query with central defaults merged into its proxies, if the client asks for that.
 pub(super) fn merged(call: &Call, query: Query) -> Query {

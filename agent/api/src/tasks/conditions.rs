@@ -93,6 +93,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             // Called for its side effect: a jump of the date is noticed only between two observations.
             date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());
+            conditions.expire_events(host.now());
             conditions.log_changes(host.now());
             announcement.update(host, conditions, INTERVAL).await;
             sleep(host, host.now().until_tick(INTERVAL)).await;
@@ -225,11 +226,12 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     if config.addresses.dns.is_empty() {
         return Some(found);
     }
-    let caller = match authorize::resolve(host, &view, &resolver.secret_for_dns()).await {
-        Ok(Some(caller)) => caller,
-        Ok(None) => return None,
-        Err(_) => return Some(found),
-    };
+    let secret = resolver.secret_for_dns();
+    let caller = authorize::resolve(host, &view, &secret).await.transpose()?.ok();
+    if let Some(state) = host.state() {
+        state.cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));
+    }
+    let Some(caller) = caller else { return Some(found) };
     if let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of)) {
         let cause = if dns.is_empty() {
             "acl.tokens.dns is not set".to_owned()

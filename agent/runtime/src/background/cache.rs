@@ -1,4 +1,4 @@
-//! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its file.
+//! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its files.
 
 pub use lictor_api::state::cache::ClientCache;
 
@@ -6,7 +6,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::storage::datadir;
 use lictor_api::tasks::subscription;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Keeps the cache and its file up to date, for ever.
@@ -20,28 +20,38 @@ pub async fn run(dispatcher: Arc<Dispatcher>) {
     tokio::join!(subscription::run(host, cache), subscription::persist(host, cache, save));
 }
 
-fn path(dir: &Path) -> PathBuf {
-    dir.join("parts")
-}
+const VIEWS: &str = "parts";
+const PERMISSIONS: &str = "dns-permissions";
 
 /// Loads the cache of an earlier run. A damaged file is ignored.
 pub fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
-    let Ok(bytes) = std::fs::read(path(dir)) else { return };
+    let Ok(bytes) = std::fs::read(dir.join(VIEWS)) else { return };
     let mut entries = dispatcher.followed.lock();
     entries.heed(&dispatcher.speakers.secret_for_dns());
     if entries.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
-        tracing::warn!("{} is damaged and ignored: the client cache starts empty", path(dir).display());
+        tracing::warn!("{} is damaged and ignored: the client cache starts empty", dir.join(VIEWS).display());
+    } else if std::fs::read(dir.join(PERMISSIONS)).is_ok_and(|bytes| entries.restore_permissions(&bytes).is_err()) {
+        tracing::warn!("{} is damaged and ignored", dir.join(PERMISSIONS).display());
     }
 }
 
 /// Writes what has changed, for the next run.
 pub fn save(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
-    let changed = dispatcher.followed.lock().to_save(clock::now(), clock::unix_ms());
-    if let Some(changed) = changed
-        && let Err(error) = datadir::replace(&path(dir), &changed.encode())
-    {
-        tracing::warn!("{} is not written: {error}", path(dir).display());
+    let Some(changed) = dispatcher.followed.lock().to_save(clock::now(), clock::unix_ms()) else { return };
+    write(&dir.join(PERMISSIONS), changed.encode_permissions());
+    write(&dir.join(VIEWS), Some(changed.encode()));
+}
+
+/// `None` removes the file.
+fn write(path: &Path, content: Option<Vec<u8>>) {
+    let written = match content {
+        Some(content) => datadir::replace(path, &content),
+        None if path.exists() => std::fs::remove_file(path),
+        None => Ok(()),
+    };
+    if let Err(error) = written {
+        tracing::warn!("{} is not written: {error}", path.display());
     }
 }

@@ -113,6 +113,10 @@ impl Source for DnsSource {
         stale
     }
 
+    fn is_incomplete(&self, rows: &DnsRows) -> bool {
+        rows.is_incomplete()
+    }
+
     fn now_unix(&self) -> u32 {
         u32::try_from(clock::unix_ms() / 1000).unwrap_or(u32::MAX)
     }

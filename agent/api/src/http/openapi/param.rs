@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// One parameter of a query string, or one id in a path.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     description: &'static str,
     kind: Kind,
     required: bool,
@@ -197,6 +197,8 @@ pub const FILTER: &[Param] =
 /// The node of a check.
 pub const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
+pub(in crate::http) const INSTANCE_NODE: &[Param] =
+    &[Param::new("node", Text, "The node that has the instance.").required()];
 /// Sorts the rows of a list.
 pub const NEAR: &[Param] = &[Param::new(
     "near",

@@ -1,14 +1,15 @@
 //! The limits of the client cache, and its rule for eviction.
 //!
 //! Missing names have their own limit, so they evict only each other. Otherwise views and responses share one budget,
-//! and whichever holds more of it loses entries: empty ones first, then the least recently used.
+//! and whichever holds more of it loses entries; among responses, the token that holds most. Entries that are of no use in
+//! an outage go first, then the least recently used.
 
 use super::Entries;
 use super::remote::RemoteKey;
 use super::responses::ReadKey;
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
-use std::collections::HashMap;
+use std::collections::{BinaryHeap, HashMap};
 use std::hash::Hash;
 use std::ops::Deref;
 
@@ -23,6 +24,10 @@ pub(super) trait Entry {
     fn used(&self) -> Instant;
     fn bytes(&self) -> usize;
     fn is_missing(&self) -> bool;
+
+    fn serves_outage(&self) -> bool {
+        self.bytes() > 0
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,11 +83,47 @@ impl<K: Clone + Eq + Hash, V: Entry> Table<K, V> {
         self.map.iter_mut()
     }
 
-    /// Entries to evict, as tuples that sort in the order of eviction: whether it has content, its last use, and its
-    /// key.
-    fn candidates(&self, missing: bool, wrap: fn(K) -> Key) -> impl Iterator<Item = (bool, Instant, Key)> {
+    fn candidates(&self, missing: bool, measure: Measure, wrap: fn(K) -> Key) -> impl Iterator<Item = Candidate> {
         let entries = self.map.iter().filter(move |(_, value)| value.is_missing() == missing);
-        entries.map(move |(key, value)| (value.bytes() > 0, value.used(), wrap(key.clone())))
+        entries.map(move |(key, value)| Candidate {
+            serves_outage: value.serves_outage(),
+            used: value.used(),
+            key: wrap(key.clone()),
+            size: measure(Usage { entries: 1, bytes: value.bytes() }),
+        })
+    }
+}
+
+/// Selects one of the two limits.
+type Measure = fn(Usage) -> usize;
+
+/// An entry. They sort in the order of eviction.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    serves_outage: bool,
+    used: Instant,
+    key: Key,
+    size: usize,
+}
+
+/// The entries of DNS, or of one token. They sort by size.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Holder {
+    size: usize,
+    /// The next one to evict is the last.
+    entries: Vec<Candidate>,
+}
+
+impl Holder {
+    fn new(mut entries: Vec<Candidate>) -> Self {
+        entries.sort_unstable_by(|a, b| b.cmp(a));
+        Self { size: entries.iter().map(|entry| entry.size).sum(), entries }
+    }
+
+    fn pop(&mut self) -> Option<Key> {
+        let entry = self.entries.pop()?;
+        self.size -= entry.size;
+        Some(entry.key)
     }
 }
 
@@ -101,29 +142,39 @@ impl Entries {
         }
     }
 
-    fn enforce(&mut self, missing: bool, max: usize, measure: fn(Usage) -> usize) {
+    fn enforce(&mut self, missing: bool, max: usize, measure: Measure) {
         let of = |usage: [Usage; 2]| measure(usage[usize::from(missing)]);
         let total = |cache: &Self| of(cache.views.usage) + of(cache.remote.usage) + of(cache.responses.usage);
         if total(self) <= max {
             return;
         }
-        let mut views: Vec<_> =
-            self.views.candidates(missing, Key::View).chain(self.remote.candidates(missing, Key::Remote)).collect();
-        let mut responses: Vec<_> = self.responses.candidates(missing, Key::Response).collect();
-        views.sort_unstable_by(|a, b| b.cmp(a));
-        responses.sort_unstable_by(|a, b| b.cmp(a));
+        let views = self.views.candidates(missing, measure, Key::View);
+        let mut dns = Holder::new(views.chain(self.remote.candidates(missing, measure, Key::Remote)).collect());
+        let mut tokens = self.holders_of_responses(missing, measure);
         while total(self) > max - max / HEADROOM_DIVISOR {
-            let larger = if 2 * of(self.responses.usage) > total(self) { &mut responses } else { &mut views };
-            match larger.pop() {
-                Some((.., Key::View(scope))) => self.evict(&scope),
-                Some((.., Key::Remote(key))) => {
+            let has_more_responses = 2 * of(self.responses.usage) > total(self);
+            let key =
+                if has_more_responses { tokens.peek_mut().and_then(|mut largest| largest.pop()) } else { dns.pop() };
+            match key {
+                Some(Key::View(scope)) => self.evict(&scope),
+                Some(Key::Remote(key)) => {
                     self.remote.remove(&key);
                 }
-                Some((.., Key::Response(key))) => {
+                Some(Key::Response(key)) => {
                     self.responses.remove(&key);
                 }
                 None => return,
             }
         }
+    }
+
+    fn holders_of_responses(&self, missing: bool, measure: Measure) -> BinaryHeap<Holder> {
+        let mut by_token: HashMap<String, Vec<Candidate>> = HashMap::new();
+        for candidate in self.responses.candidates(missing, measure, Key::Response) {
+            if let Key::Response(key) = &candidate.key {
+                by_token.entry(key.token.clone()).or_default().push(candidate);
+            }
+        }
+        by_token.into_values().map(Holder::new).collect()
     }
 }

@@ -19,8 +19,7 @@ impl super::ClientCache {
 impl Entries {
     /// The time since any view was last confirmed; zero before the first.
     pub fn age(&self, now: Instant) -> Duration {
-        let confirmed = self.position.confirmed;
-        if confirmed == Confirmation::default() { Duration::ZERO } else { confirmed.age(now) }
+        self.silence(now).unwrap_or_default()
     }
 
     /// Admits a view that is current at `now`, and subscribes to it if it has rows.

@@ -1,14 +1,15 @@
-//! The file that persists the client cache across restarts: magic, format number, CRC-32C of the rest, then the
-//! content.
+//! The files that persist the client cache across restarts: magic, format number, CRC-32C of the rest, then the
+//! content. The token's permissions have a file of their own, so that earlier releases can still read the views.
 
 use super::budget::Entry;
 use super::history::{Confirmation, Position};
 use super::remote::{RemoteKey, RemoteRows, RemoteView};
 use super::{CachedView, Entries, Subscription};
-use crate::acl::digest;
+use crate::acl::{Permissions, digest};
 use crate::rpc::views::History;
 use crate::rpc::{self, Malformed};
 use lictor_base::time::Instant;
+use lictor_catalog::acl::Rights;
 use lictor_catalog::{Index, Restore, Scope, Store};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -16,6 +17,22 @@ use std::time::Duration;
 
 const MAGIC: &[u8; 8] = b"lictorPT";
 const FORMAT: u32 = 3;
+const PERMISSIONS_MAGIC: &[u8; 8] = b"lictorDP";
+const PERMISSIONS_FORMAT: u32 = 1;
+
+fn seal(magic: &[u8; 8], format: u32, content: &[u8]) -> Vec<u8> {
+    [&magic[..], &format.to_le_bytes(), &crc32c::crc32c(content).to_le_bytes(), content].concat()
+}
+
+/// The format and the content of a file.
+fn unseal<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), Malformed> {
+    let (format, rest) = bytes.strip_prefix(magic).and_then(<[u8]>::split_first_chunk).ok_or(Malformed)?;
+    let (checksum, content) = rest.split_first_chunk().ok_or(Malformed)?;
+    if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
+        return Err(Malformed);
+    }
+    Ok((u32::from_le_bytes(*format), content))
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct Header {
@@ -45,7 +62,13 @@ fn encode_stores<H>(views: Vec<(H, Arc<Store>)>) -> Vec<(H, Vec<u8>)> {
 }
 
 fn decode_stores<H>(views: Vec<(H, Vec<u8>)>) -> Result<Vec<(H, Arc<Store>)>, Malformed> {
-    views.into_iter().map(|(view, chunks)| Ok((view, Arc::new(Restore::whole(&chunks).or(Err(Malformed))?)))).collect()
+    let decode = |(view, chunks): (H, Vec<u8>)| {
+        let mut store = Restore::whole(&chunks).or(Err(Malformed))?;
+        // Earlier releases saved them.
+        store.hide_definitions();
+        Ok((view, Arc::new(store)))
+    };
+    views.into_iter().map(decode).collect()
 }
 
 /// Format 2, with the chunks of each view's store. In format 3, the views of other datacenters follow.
@@ -58,28 +81,31 @@ pub struct Snapshot {
     header: Header,
     views: Vec<(ViewHeader, Arc<Store>)>,
     remote: Vec<(RemoteHeader, Arc<Store>)>,
+    permissions: Option<Permissions>,
 }
 
 impl Snapshot {
     pub fn encode(self) -> Vec<u8> {
         let content: Content = (self.header, encode_stores(self.views));
-        let content = rpc::encode(&(content, encode_stores(self.remote)));
-        [&MAGIC[..], &FORMAT.to_le_bytes(), &crc32c::crc32c(&content).to_le_bytes(), &content].concat()
+        seal(MAGIC, FORMAT, &rpc::encode(&(content, encode_stores(self.remote))))
+    }
+
+    /// The file for [`Entries::restore_permissions`]; `None` if they are not known.
+    #[doc(hidden)]
+    pub fn encode_permissions(&self) -> Option<Vec<u8>> {
+        let content = rpc::encode(&(self.header.token_digest, self.permissions.as_ref()?.rights()?));
+        Some(seal(PERMISSIONS_MAGIC, PERMISSIONS_FORMAT, &content))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (format, rest) = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(Malformed)?;
-        let (checksum, content) = rest.split_first_chunk().ok_or(Malformed)?;
-        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
-            return Err(Malformed);
-        }
-        let ((header, views), remote) = match u32::from_le_bytes(*format) {
+        let (format, content) = unseal(MAGIC, bytes)?;
+        let ((header, views), remote) = match format {
             1 => (migrate(rpc::decode(content)?), Vec::new()),
             2 => (rpc::decode(content)?, Vec::new()),
             FORMAT => rpc::decode(content)?,
             _ => return Err(Malformed),
         };
-        Ok(Self { header, views: decode_stores(views)?, remote: decode_stores(remote)? })
+        Ok(Self { header, views: decode_stores(views)?, remote: decode_stores(remote)?, permissions: None })
     }
 }
 
@@ -118,6 +144,7 @@ impl Entries {
             header: Header { token_digest, token_expires_ms, history: self.position.history, evicted_index },
             views,
             remote: remote.collect(),
+            permissions: self.permissions.clone(),
         })
     }
 
@@ -132,7 +159,7 @@ impl Entries {
     /// # Errors
     /// [`Malformed`]: the cache is unchanged.
     pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
-        let Snapshot { header, views, remote } = Snapshot::decode(bytes)?;
+        let Snapshot { header, views, remote, .. } = Snapshot::decode(bytes)?;
         if header.token_digest != digest(&self.token) {
             return Ok(());
         }
@@ -170,6 +197,20 @@ impl Entries {
         self.position.reached = self.position.confirmed;
         self.token_expires_ms = header.token_expires_ms;
         self.has_unsaved_changes = false;
+        Ok(())
+    }
+
+    /// After [`Entries::restore`]: takes the permissions of a file, if it is for the same token.
+    ///
+    /// # Errors
+    /// [`Malformed`]: the cache is unchanged.
+    #[doc(hidden)]
+    pub fn restore_permissions(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
+        let (PERMISSIONS_FORMAT, content) = unseal(PERMISSIONS_MAGIC, bytes)? else { return Err(Malformed) };
+        let (token_digest, rights): ([u8; 32], Rights) = rpc::decode(content)?;
+        if token_digest == digest(&self.token) {
+            self.permissions = Some(rights.into());
+        }
         Ok(())
     }
 }

@@ -5,6 +5,7 @@
 //! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
 
 mod budget;
+mod combined;
 mod compat;
 pub(crate) mod fetches;
 mod file;
@@ -21,6 +22,7 @@ pub use file::Snapshot;
 pub use handle::ClientCache;
 pub(crate) use history::{Position, Relation};
 
+use crate::acl::Permissions;
 use crate::rpc::AskedToFollow;
 use crate::rpc::views::{Content, Request, Update};
 use budget::{BUDGET, Entry as _, MISSING_BUDGET, Table};
@@ -49,6 +51,8 @@ const COORDINATES_INTERVAL_PER_ROW: Duration = Duration::from_millis(2);
 const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 /// How long an unused view stays subscribed.
 const IDLE: Duration = Duration::from_secs(3600);
+/// While fewer missing names are in use, one is subscribed to at its first query, so that an outage finds it known.
+const FEW_MISSING_NAMES: usize = 128;
 /// How long a subscription may take to deliver this agent's own write.
 const OWN_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The age from which answers count as stale, as in Consul.
@@ -61,6 +65,13 @@ pub struct CachedRows {
     pub age: Duration,
     /// Differs whenever the rows do.
     pub version: u64,
+}
+
+impl CachedRows {
+    /// Marks rows that nothing keeps current, however recently they were confirmed.
+    pub(crate) fn into_stale(self) -> Self {
+        Self { age: self.age.max(STALE), ..self }
+    }
 }
 
 /// The contents of the client cache.
@@ -90,6 +101,8 @@ pub struct Entries {
     /// The secret of the token that all views are filtered for.
     token: String,
     token_expires_ms: Option<u64>,
+    /// What that token was last known to permit.
+    permissions: Option<Permissions>,
     /// When this agent last wrote to the catalog.
     own_write: Option<Instant>,
     last_request: u64,
@@ -118,7 +131,9 @@ impl Entries {
         let view = self.views.get_mut(scope).filter(|view| view.is_live() || (self.offline && view.is_subscribed()))?;
         view.used = now;
         // After a write by this agent, only a view confirmed since then may be served.
-        view.cached_rows(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
+        let rows =
+            view.cached_rows(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()));
+        if view.is_live() { rows } else { rows.map(CachedRows::into_stale) }
     }
 
     /// A view as it was last known, for when no server responds.
@@ -133,9 +148,18 @@ impl Entries {
         self.views.get(scope)?.cached_rows(now)
     }
 
-    /// Whether a name is known to exist, or to have existed. Only then its view is served without servers.
+    /// Whether a name is known to exist, or to have existed. Fetches of other names have a rate limit.
     pub(crate) fn has_existed(&self, scope: &Scope) -> bool {
         self.views.get(scope).is_some_and(|view| view.has_existed)
+    }
+
+    pub(crate) fn has_few_missing_names(&self, now: Instant) -> bool {
+        let in_use = |view: &&CachedView| view.is_live() && view.is_missing() && now.since(view.used) <= IDLE;
+        self.views.values().filter(in_use).count() < FEW_MISSING_NAMES
+    }
+
+    pub(crate) const fn is_offline(&self) -> bool {
+        self.offline
     }
 
     /// Notes a write by this agent, which its clients expect to read at once.
@@ -154,6 +178,18 @@ impl Entries {
 
     pub(crate) const fn token_expires_ms(&self) -> Option<u64> {
         self.token_expires_ms
+    }
+
+    pub(crate) const fn permissions(&self) -> Option<&Permissions> {
+        self.permissions.as_ref()
+    }
+
+    /// Notes what `token` permits, if it is that of the views. `None`: it does not exist.
+    pub(crate) fn set_permissions(&mut self, token: &str, permissions: Option<Permissions>) {
+        if self.is_for(token) && self.permissions != permissions {
+            self.permissions = permissions;
+            self.has_unsaved_changes = true;
+        }
     }
 }
 
@@ -217,7 +253,7 @@ impl Entries {
                     view.subscription = Subscription::Live;
                 }
             }
-            self.has_unsaved_changes |= view.is_subscribed() && view.has_existed && view.version() != before;
+            self.has_unsaved_changes |= view.is_subscribed() && view.version() != before;
             if view.is_subscribed() {
                 self.unwatched.insert(scope.clone());
             }
@@ -287,6 +323,7 @@ impl Entries {
         self.subscribed_views = 0;
         self.evicted_index = self.position.index;
         self.token_expires_ms = None;
+        self.has_unsaved_changes |= self.permissions.take().is_some();
     }
 
     /// Drops all views if they are for another token.
@@ -325,7 +362,7 @@ impl Entries {
         let view = self.detach(scope, Instant::default());
         self.unwatched.remove(scope);
         self.evicted_index = self.evicted_index.max(view.index);
-        self.has_unsaved_changes |= view.is_subscribed() && view.has_existed;
+        self.has_unsaved_changes |= view.is_subscribed();
         self.abandoned_watches += usize::from(matches!(view.watch, Watch::Open(_)));
     }
 }
@@ -337,7 +374,7 @@ impl Entries {
         let mut view = self.detach(&scope, now);
         if !view.is_subscribed() {
             view.subscription = Subscription::Inactive;
-            self.has_unsaved_changes |= view.has_existed;
+            self.has_unsaved_changes |= view.rows.is_some();
         }
         view.used = now;
         self.unwatched.insert(scope.clone());

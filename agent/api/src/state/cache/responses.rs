@@ -17,7 +17,8 @@ use std::time::Duration;
 const BODY_MAX: usize = 16 << 20;
 /// Estimated memory of a response's headers, in bytes.
 const HEADER_BYTES: usize = 1024;
-/// Maximum number of responses that are kept current. Reads of others go to the servers.
+/// Maximum number of responses that are kept current. Reads of others go to the servers, and a token that has
+/// fewer than another takes that one's place.
 const REFRESHES_MAX: usize = 512;
 /// How long a response is kept current after its last read.
 const REFRESH_IDLE: Duration = Duration::from_secs(600);
@@ -126,6 +127,8 @@ pub(crate) enum Refresh {
     Waiting,
     /// No leader responds.
     Failing,
+    /// Another token has taken its place. It ends after its present query.
+    Displaced,
 }
 
 #[derive(Debug, Default)]
@@ -185,7 +188,6 @@ impl Entries {
     pub(crate) fn start_refresh(&mut self, key: &ReadKey, now: Instant) {
         let Some(response) = self.responses.get_mut(key) else { return };
         response.used = now;
-        let Refreshes { states, new, signal } = &mut self.refreshes;
         // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
         // name: any name has a discovery chain, so random ones are not always missing.
         let limit = match (std::mem::replace(&mut response.was_requested, true), response.is_missing()) {
@@ -193,11 +195,35 @@ impl Entries {
             (true, true) => REFRESHES_MAX / 2,
             (false, _) => REFRESHES_MAX / 4,
         };
-        if states.len() < limit && !states.contains_key(key) {
-            states.insert(key.clone(), Refresh::Waiting);
+        if self.refresh(key).is_some_and(|state| state != Refresh::Displaced) || !self.make_room(&key.token, limit) {
+            return;
+        }
+        let Refreshes { states, new, signal } = &mut self.refreshes;
+        // The task of a displaced one is still running.
+        if states.insert(key.clone(), Refresh::Waiting).is_none() {
             new.push(key.clone());
             *signal = Signal::default();
         }
+    }
+
+    /// Whether a token may have another refresh, if it has fewer than `limit`. That may displace one of the largest holder.
+    fn make_room(&mut self, token: &str, limit: usize) -> bool {
+        let active =
+            || self.refreshes.states.iter().filter(|(_, state)| **state != Refresh::Displaced).map(|(key, _)| key);
+        let mut counts: HashMap<&str, usize> = HashMap::new();
+        for key in active() {
+            *counts.entry(&key.token).or_default() += 1;
+        }
+        let own = counts.get(token).copied().unwrap_or_default();
+        if own >= limit || counts.values().sum::<usize>() < REFRESHES_MAX {
+            return own < limit;
+        }
+        let largest = counts.into_iter().max_by_key(|(holder, count)| (*count, *holder));
+        let Some((holder, _)) = largest.filter(|(_, count)| *count > own + 1) else { return false };
+        let last_use = |key: &ReadKey| self.responses.get(key).map(|response| response.used);
+        let oldest = active().filter(|key| key.token == holder).min_by_key(|key| (last_use(key), *key)).cloned();
+        self.refreshes.states.extend(oldest.map(|key| (key, Refresh::Displaced)));
+        true
     }
 
     /// The refreshes to start, and a listener for more.
@@ -207,7 +233,8 @@ impl Entries {
 
     /// Notes the state of a refresh. Returns `false`, and ends it, if it is no longer needed.
     pub(crate) fn continue_refresh(&mut self, key: &ReadKey, state: Refresh, now: Instant) -> bool {
-        let is_needed = self.responses.get(key).is_some_and(|response| now.since(response.used) < REFRESH_IDLE);
+        let is_read = self.responses.get(key).is_some_and(|response| now.since(response.used) < REFRESH_IDLE);
+        let is_needed = is_read && self.refresh(key) != Some(Refresh::Displaced);
         match self.refreshes.states.get_mut(key).filter(|_| is_needed) {
             Some(known) => *known = state,
             None => self.end_refresh(key),

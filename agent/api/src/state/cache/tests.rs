@@ -428,3 +428,57 @@ fn an_unknown_token_drops_them_after_a_restore_or_an_hour() {
         assert!(cache.last(&scope("web"), at(second)).is_none());
     }
 }
+
+/// Caches a response for a token, and reads it twice with `?cached`.
+fn read_cached(cache: &mut Entries, token: &str, path: usize, second: u64) -> ReadKey {
+    let key = ReadKey { token: token.to_owned(), path: path.to_string(), ..ReadKey::default() };
+    let reply = answer::read_headers(Reply::json("{}"), Index(1), true, 0);
+    cache
+        .admit_response(&key, CachedResponse::new(&reply, Permissions::default(), at(second)..=at(second), at(second)));
+    (0..2).for_each(|_| cache.start_refresh(&key, at(second)));
+    key
+}
+
+#[test]
+fn the_token_that_holds_most_loses_responses_and_refreshes() {
+    let mut cache = Entries::default();
+    let early = Vec::from_iter((0..100).map(|path| read_cached(&mut cache, "team", path, 1)));
+    (0..2 * BUDGET.entries).for_each(|path| drop(read_cached(&mut cache, "flood", path, 2)));
+    assert!(early.iter().all(|key| cache.has_response(key)));
+    let late = Vec::from_iter((100..400).map(|path| read_cached(&mut cache, "team", path, 3)));
+    assert_eq!(late.iter().filter(|key| cache.refresh(key).is_some()).count(), 256 - early.len());
+    let (started, _) = cache.take_new_refreshes();
+    let of_team = started.iter().filter(|key| key.token == "team");
+    assert!(of_team.into_iter().all(|key| cache.continue_refresh(key, responses::Refresh::Waiting, at(4))));
+    let running = started.iter().filter(|key| cache.continue_refresh(key, responses::Refresh::Waiting, at(4)));
+    assert!(running.count() <= 512);
+}
+
+#[test]
+fn a_flood_of_missing_names_evicts_none_that_is_followed() {
+    let server = Server::new(&["a"], 10);
+    let mut cache = Entries::default();
+    server.fetch(&mut cache, "absent", 10);
+    cache.want(scope("absent"), at(10));
+    (0..2 * MISSING_BUDGET.entries).for_each(|name| _ = server.fetch(&mut cache, &name.to_string(), 11));
+    assert_eq!(summary(cache.last(&scope("absent"), at(12))), Some((0, 2)));
+}
+
+#[test]
+fn permissions_are_saved_for_their_token_until_it_is_unknown() {
+    let server = Server::new(&["a"], 10);
+    let mut cache = watching(&server);
+    cache.set_permissions("", Some(Permissions::nothing()));
+    let file = cache.to_save(at(10), 0).unwrap().encode_permissions().unwrap();
+    let header = [&b"lictorDP"[..], &[1, 0, 0, 0]].concat();
+    assert_eq!((&file[..12], &file[16..48]), (&header[..], &crate::acl::digest("")[..]));
+    for (token, expected) in [("", Some(&Permissions::nothing())), ("other", None)] {
+        let mut cache = Entries::default();
+        cache.heed(token);
+        cache.restore_permissions(&file).unwrap();
+        assert_eq!(cache.permissions(), expected);
+    }
+    assert_eq!(cache.restore_permissions(&file[..file.len() - 1]), Err(Malformed));
+    server.respond(&mut cache, 11, Content::UnknownToken, Store::default());
+    assert_eq!(cache.to_save(at(11), 0).unwrap().encode_permissions(), None);
+}

@@ -166,4 +166,8 @@ impl Entry for CachedView {
         let is_empty = |store: &Store| row_count(store) + store.sizes().prepared == 0;
         !self.has_existed || self.rows.as_ref().is_some_and(|(store, _)| is_empty(store))
     }
+
+    fn serves_outage(&self) -> bool {
+        if self.is_missing() { self.is_subscribed() } else { self.size() > 0 }
+    }
 }

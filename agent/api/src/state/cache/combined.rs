@@ -1,0 +1,49 @@
+//! What all views together say about a scope. Where they disagree, the one with the higher index is right.
+
+use super::{CachedRows, Entries};
+use lictor_base::time::Instant;
+use lictor_catalog::{Index, Scope};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Entries {
+    /// The time since a leader last confirmed any state.
+    pub(crate) fn silence(&self, now: Instant) -> Option<Duration> {
+        (self.position.confirmed != super::Confirmation::default()).then(|| self.position.confirmed.age(now))
+    }
+
+    /// The index of the view of this scope, if it has rows.
+    pub(crate) fn index_of(&self, scope: &Scope) -> Option<Index> {
+        self.views.get(scope).filter(|view| view.rows.is_some()).map(|view| view.index)
+    }
+
+    /// The views that `is_source` selects and that know more than that of `scope`.
+    pub(crate) fn newer_views(
+        &self,
+        scope: &Scope,
+        now: Instant,
+        is_source: impl Fn(&Scope) -> bool,
+    ) -> Vec<(Index, CachedRows)> {
+        let own = self.index_of(scope);
+        if own >= Some(self.position.index) {
+            return Vec::new();
+        }
+        let newer = self.views.iter().filter(|(other, view)| Some(view.index) > own && is_source(other));
+        newer.filter_map(|(_, view)| Some((view.index, view.cached_rows(now)?))).collect()
+    }
+
+    /// Removes the nodes that a view above this index shows to be gone, so that no answer points to them.
+    pub(crate) fn drop_removed_nodes(&self, rows: &mut CachedRows, index: Index) {
+        if index >= self.position.index {
+            return;
+        }
+        let is_removed = |name: &Arc<str>| {
+            let view = self.views.get(&Scope::Node(name.to_string())).filter(|view| view.index > index);
+            view.and_then(|view| view.rows.as_ref()).is_some_and(|(store, _)| store.node(name).is_none())
+        };
+        let removed: Vec<_> = rows.store.nodes().map(|node| node.name.folded()).filter(is_removed).collect();
+        for node in removed {
+            Arc::make_mut(&mut rows.store).drop_node(&node);
+        }
+    }
+}
