@@ -33,6 +33,11 @@ const CERTIFICATE: &str = "auto-encrypt.pem";
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
 
+/// How long the start waits for a new certificate if the last one is valid.
+const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(300);
+/// How often the last certificate is examined again, since the machine's date may be corrected.
+const STORED_CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AutoConfigError {
@@ -178,8 +183,8 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
     Hello { version: VERSION, datacenter, cluster: None, node, name }
 }
 
-/// Gets the agent's first certificate. If no server issues one, the agent continues with that of its last run while that is
-/// valid, as it would if it had not been stopped.
+/// Gets the agent's first certificate. If no server issues one at once, the agent starts with that of its last run while
+/// that is valid, and [`renew`] goes on trying.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
     let mdns = MdnsDiscovery::default();
@@ -191,15 +196,20 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         let obtained = obtain(&certificate, facts, found.addresses, tokens.for_agent()).await;
         obtained.map_err(|problem| format!("{problem}{hint}"))
     };
-    retry_until_success("waiting for a certificate from the servers", async || {
-        let Err(problem) = request().await else { return Ok(()) };
-        if !use_stored_certificate(tls, config) {
-            return Err(problem);
+    let stored = async {
+        tokio::time::sleep(FIRST_CERTIFICATE_TIMEOUT).await;
+        while !use_stored_certificate(tls, config) {
+            tokio::time::sleep(STORED_CERTIFICATE_INTERVAL).await;
         }
-        tracing::warn!("the agent starts with its last certificate, since it gets no new one: {problem}");
-        Ok(())
-    })
-    .await;
+    };
+    tokio::select! {
+        () = retry_until_success("waiting for a certificate from the servers", request) => {}
+        () = stored => {
+            tracing::info!("the agent starts with its last certificate, since no server has issued a new one yet");
+            // The configured names or the CA may have changed since.
+            client.hello_failed.notify_one();
+        }
+    }
 }
 
 /// Where an agent that has not joined yet may find servers.
