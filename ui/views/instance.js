@@ -1,8 +1,10 @@
-// One instance of a service: its checks, tags, metadata and maintenance.
+// One instance of a service: its checks, tags, metadata, maintenance and deregistration.
 
+import { request } from '../api/client.js';
+import { writePermission } from '../api/permissions.js';
 import { queryNode } from '../api/queries.js';
 import { checkList } from '../components/checks.js';
-import { copyButton } from '../components/controls.js';
+import { confirmButton, copyButton, disabledReason, reportWrite } from '../components/controls.js';
 import {
   breadcrumbs,
   elapsedTime,
@@ -53,9 +55,23 @@ export function instanceView(service, node, id) {
         section('Tags', tags.length ? html('p.tags', tags) : mutedParagraph('None.')),
         registration && section('Meta', metaList(registration.Meta)),
         maintenanceSection(node, checks, instance),
+        deregistrationSection(instance),
       ),
     ),
   ];
+}
+
+/** @param {Instance} instance */
+function deregistrationSection({ Service, Node, ID }) {
+  const permission = writePermission('service', Service);
+  const path = `/v1/catalog/instances/${encodeURIComponent(ID)}?node=${encodeURIComponent(Node)}`;
+  const action = async () => reportWrite(await request('DELETE', path), 'Instance deregistered.');
+  return section(
+    'Deregistration',
+    mutedParagraph('Removes the instance from the catalog and from its agent. That can take a few seconds.'),
+    confirmButton(permission, { label: 'Deregister', confirmation: 'Yes, deregister it', action }),
+    disabledReason(permission),
+  );
 }
 
 /** @param {Registration['Meta']} meta */

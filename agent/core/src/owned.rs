@@ -8,7 +8,7 @@ use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
-use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service};
+use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
     Acceptance, Change, Credential, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions, Refused, ServiceSpec,
@@ -137,6 +137,12 @@ impl LocalRegistry {
         registry.define(now, services, checks);
         registry.local.restore(now, records, &mut registry.local_effects);
         registry
+    }
+
+    /// See [`Local::set_default_deregister_after`].
+    #[doc(hidden)]
+    pub fn set_default_deregister_after(&mut self, now: Instant, limit: Option<Duration>) {
+        self.local.set_default_deregister_after(now, limit);
     }
 
     /// Applies the services and checks of the configuration files.
@@ -314,10 +320,22 @@ impl LocalRegistry {
     /// The result of an [`Effect::Fetch`]; `None` if no server responded.
     pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<FetchResult>) {
         self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
+        if let Some(FetchResult::Rows(store)) = &rows {
+            self.answer_removal_requests(now, store);
+        }
         let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));
         self.sync.fetched(now, ticket, rows, &mut self.local, &mut self.rng, &mut self.sync_effects);
         // Publishes the tags that were adopted from the catalog (`EnableTagOverride`).
         self.local.settle(now, &mut self.local_effects);
+    }
+
+    /// Deregisters the services that a client has asked for through another agent, or tells it why not.
+    fn answer_removal_requests(&mut self, now: Instant, store: &Store) {
+        for request in store.removal_requests(&self.local.node().name) {
+            if let Some((refusal, credential)) = self.local.remove_on_request(now, request, &mut self.local_effects) {
+                self.sync.submit(now, request.service_id.folded(), refusal, credential);
+            }
+        }
     }
 
     /// The result of an [`Effect::Push`].
@@ -438,8 +456,8 @@ impl LocalRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lictor_catalog::Index;
     use lictor_catalog::command::{Entry, Register};
-    use lictor_catalog::{Index, Store};
     use serde_json::json;
 
     /// Ends a turn, and returns everything that the agent wants done.

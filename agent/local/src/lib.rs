@@ -21,6 +21,7 @@ mod ports;
 mod publisher;
 mod record;
 pub mod records;
+mod removal;
 mod restore;
 mod sidecar;
 mod spec;

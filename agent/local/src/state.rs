@@ -18,7 +18,7 @@ use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{REFUSALS, is_refusal};
-use lictor_catalog::model::{CheckId, ServiceId, folded};
+use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Node, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,8 +32,6 @@ pub type Services = Arc<BTreeMap<ServiceId, Arc<Service>>>;
 /// This agent's checks, as readers see them.
 pub type ChecksById = Arc<BTreeMap<CheckId, Arc<Check>>>;
 
-/// How often critical services are checked for removal.
-const REAP_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of changes that wait for the disk.
 const STAGED_MAX: usize = 4096;
 
@@ -138,7 +136,8 @@ pub struct Local {
     published: Published,
     pub(super) reap_at: Option<Instant>,
     /// The services that are exempt from `deregister_critical_service_after`.
-    protected: BTreeSet<Key>,
+    pub(super) protected: BTreeSet<Key>,
+    pub(super) default_deregister_after: Option<Duration>,
 }
 
 /// The maps that readers have, reused until something in them changes.
@@ -170,6 +169,7 @@ impl Local {
             published: Published::default(),
             reap_at: None,
             protected: BTreeSet::new(),
+            default_deregister_after: None,
         }
     }
 
@@ -517,44 +517,6 @@ impl Local {
 
     pub(super) fn unix_ms(&self, at: Instant) -> u64 {
         at.unix_ms(self.options.unix_ms_at_zero)
-    }
-
-    /// Deregisters services with a check that has been critical for longer than its definition allows.
-    fn reap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let limit_of = |check: &LocalCheck| {
-            check.spec.as_ref().filter(|spec| !spec.service_id.is_empty()).and_then(|spec| spec.deregister_after)
-        };
-        let limited = self.checks.values().any(|check| limit_of(check).is_some());
-        self.reap_at = limited.then(|| now + REAP_INTERVAL);
-        let expired: BTreeMap<Key, ServiceId> = self
-            .checks
-            .iter()
-            .filter(|(key, check)| {
-                !self.flapping.contains(*key) && !self.protected.contains(&check.row.service_id.folded())
-            })
-            .map(|(_, check)| check)
-            .filter(|check| {
-                let critical_for = check.critical_since.map(|since| now.since(since));
-                matches!((critical_for, limit_of(check)), (Some(span), Some(limit)) if span > limit)
-            })
-            .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
-            .collect();
-        for (key, id) in expired {
-            let leaving = |change: &Change| matches!(change, Change::DeregisterService(id) if *folded(id) == *key);
-            if self.staged.values().any(leaving) {
-                continue;
-            }
-            effects.push(Effect::Warn(format!(
-                "service {id:?} was critical for longer than its deregister_critical_service_after: deregistering it"
-            )));
-            if let Err(refused) = self.apply(now, Change::DeregisterService(id), effects) {
-                effects.push(Effect::Warn(refused.to_string()));
-            }
-        }
-    }
-
-    pub(super) fn schedule_reaping(&mut self, now: Instant) {
-        self.reap_at.get_or_insert(now + REAP_INTERVAL);
     }
 
     pub(super) fn take_touched(&mut self) -> BTreeSet<Key> {

@@ -334,6 +334,24 @@ fn a_service_that_stays_critical_is_deregistered() {
 }
 
 #[test]
+fn the_default_limit_applies_only_to_registrations_without_one() {
+    let spec = |name: &str, checks: Value| ServiceSpec::parse(&json!({"Name": name, "Checks": checks})).unwrap();
+    let from_file = vec![spec("file", json!([{"TTL": "10s"}]))];
+    let mut bench = Bench::new().restart(SECOND, Bench::new().options(), from_file);
+    bench.local.set_default_deregister_after(bench.now, Some(SECOND));
+    for spec in [
+        spec("plain", json!([{"TTL": "10s"}])),
+        spec("own", json!([{"TTL": "10s"}, {"TTL": "10s", "DeregisterCriticalServiceAfter": "1h"}])),
+    ] {
+        bench.apply(Change::RegisterService { spec, replace_checks: false }).unwrap();
+    }
+    bench.after(SECOND * 59);
+    assert_eq!(bench.ids().0, ["file", "own", "plain"], "the limit is at least a minute");
+    bench.after(SECOND * 60);
+    assert_eq!(bench.ids().0, ["file", "own"]);
+}
+
+#[test]
 fn views_are_shared_until_something_changes() {
     let mut bench = Bench::new();
     bench.apply(service(&web())).unwrap();

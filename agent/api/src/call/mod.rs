@@ -464,6 +464,8 @@ pub enum Composite {
     Votes,
     /// Reads or changes the bridge to Consul, at the leader.
     Bridge,
+    /// Deregisters this instance, also at its agent; at the leader.
+    Removal(Arc<lictor_catalog::Service>),
 }
 
 /// A response about several datacenters.

@@ -43,6 +43,9 @@ pub(super) async fn respond<H: Host>(
             return Box::pin(super::ca::configure(host, request, &settings, forced)).await;
         }
         Composite::Bridge => return Box::pin(super::bridge::control(host, request)).await,
+        Composite::Removal(instance) => {
+            return Box::pin(super::removal::remove(host, request, caller, &instance)).await;
+        }
         Composite::Votes => super::monitors::list(host, request.call, caller),
         Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {
@@ -82,7 +85,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
 }
 
 /// Makes an internal request with the client's token. Boxed, because it recurses into `dispatch::serve`.
-fn get<'a, H: Host>(
+pub(super) fn get<'a, H: Host>(
     host: &'a H,
     request: &RequestContext<'_>,
     path: &str,

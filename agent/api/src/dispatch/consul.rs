@@ -18,6 +18,8 @@ use std::time::Duration;
 
 const SEQUENCER: &str = "/v1/lock/sequencer/";
 const CATALOG: &str = "/v1/catalog/";
+/// Consul lacks this part of it.
+const INSTANCES: &str = "/v1/catalog/instances/";
 const CA: &str = "/v1/connect/ca/configuration";
 /// Routes whose data has no local copy: both reads and writes go to Consul.
 const REMOTE: [&str; 6] =
@@ -35,7 +37,8 @@ const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
 
 pub(super) fn owns_route(route: &Route) -> bool {
-    route.is_among(&REMOTE) || (!route.only_reads() && (route.is_among(&COPIED) || route.is_among(&[CA, CATALOG])))
+    let is_catalog = route.is_among(&[CATALOG]) && !route.is_among(&[INSTANCES]);
+    route.is_among(&REMOTE) || (!route.only_reads() && (route.is_among(&COPIED) || route.is_among(&[CA]) || is_catalog))
 }
 
 fn phase(store: &Store) -> Option<Phase> {

@@ -13,6 +13,7 @@ pub mod leaves;
 pub(crate) mod monitors;
 mod read;
 mod readiness;
+mod removal;
 mod topics;
 mod translate;
 pub mod troubles;

@@ -36,7 +36,10 @@ pub(super) async fn act<H: Host>(
             break;
         }
     }
-    result
+    match result {
+        Attempt::Done(reply) => Attempt::Done(super::removal::with_owners(host, request, reply).await),
+        other => other,
+    }
 }
 
 /// Converts the result of an action of this agent into a response.

@@ -3,7 +3,9 @@
 use super::openapi::body as b;
 use super::{Context, options, parse_body, registration, require_name, wan, wire};
 use crate::call::filter::shape;
-use crate::call::{Call, Encoding, Form, Plan, Reply, WanTopic, WriteAnswer};
+use crate::call::{Call, Composite, Encoding, Form, Plan, Reply, WanTopic, WriteAnswer};
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::query::Origin;
 use lictor_catalog::{Command, Query};
 use std::sync::Arc;
@@ -70,4 +72,30 @@ pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 pub fn deregister(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let deregister = registration::deregister(context, call, &parse_body::<b::Deregistration>(call)?)?;
     Ok(Plan::Write(Command::Deregister(deregister), WriteAnswer::Boolean))
+}
+
+/// The instances with an ID, on all nodes. An addition to Consul's API.
+pub(super) fn instances(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    options::read(context, call, Query::InstancesWithId(require_name(id, "Missing service ID")?))
+}
+
+/// Deregisters an instance from the catalog and from its agent. An addition to Consul's API.
+pub(super) fn remove_instance(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let id = require_name(id, "Missing service ID")?;
+    let node = require_name(call.params.get("node").unwrap_or_default(), "Missing node name")?;
+    if !context.view.leading {
+        return Ok(Plan::Leader);
+    }
+    let store = &context.view.store;
+    let missing = || Reply::text(404, format!("Node {node:?} has no instance with the ID {id:?}"));
+    let instance = store.service(&node, &id).ok_or_else(missing)?;
+    context.require(Access::Write, Resource::Service, &instance.name)?;
+    if instance.id.as_str() == "consul" && store.check(&node, SERF_HEALTH).is_some() {
+        return Err(Reply::text(409, "This instance stands for a server: remove that with `lictor force-leave`"));
+    }
+    if store.defers_to_consul() && store.node(&node).is_some_and(|node| node.is_mirror()) {
+        return Err(Reply::text(409, format!("Node {node:?} is mirrored from Consul: deregister the instance there")));
+    }
+    Ok(Plan::Composite(Box::new(Composite::Removal(Arc::clone(instance)))))
 }

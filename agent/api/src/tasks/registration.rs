@@ -1,4 +1,5 @@
-//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node.
+//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node, and when it
+//! has a request to deregister an instance.
 //!
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
 //! instead: from the heartbeats of the home server, or by polling while there are none.
@@ -12,6 +13,7 @@ use crate::rpc::views::Registration;
 use crate::state::cache::{Position, Relation};
 use crate::state::home::Heartbeat;
 use futures_util::future::join_all;
+use lictor_catalog::Index;
 use lictor_core::server::rpc_addresses;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::view::OUTDATED_AFTER;
@@ -35,6 +37,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let mut node = None;
     let mut first_poll = None;
     let mut is_new = true;
+    let mut removal_request = None;
     loop {
         let leadership = host.leadership();
         let (requested, registration) = match state.home.heartbeat().filter(|one| is_alive(one.server)) {
@@ -64,9 +67,21 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
                 host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
             }
         }
-        let members = member_count(host);
+        let earlier_request = std::mem::replace(&mut removal_request, last_removal_request(host));
+        if removal_request.is_some() && removal_request != earlier_request {
+            host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
+        }
+        // A server reads its own replica.
+        let members = if forward::follows_log(host) { 0 } else { member_count(host) };
         let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members);
         unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
+    }
+}
+
+fn last_removal_request<H: Host>(host: &H) -> Option<Index> {
+    match host.facts().config.server {
+        true => host.view().store.last_removal_request(&host.facts().node_name),
+        false => host.state()?.home.heartbeat()?.status?.removal_request,
     }
 }
 

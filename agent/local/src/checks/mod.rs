@@ -29,6 +29,7 @@ pub use placement::Placement;
 pub use probe::{Outcome, Probe, Verdict};
 pub use schedule::{CheckResult, Checks, Run, Start};
 pub use script::ScriptCheck;
+pub(crate) use spec::DEREGISTER_AFTER_MIN;
 pub use spec::{CheckSpec, InvalidCheck, SpecError};
 pub(crate) use target::{Target, host_and_port};
 pub use tcp::TcpCheck;

@@ -8,7 +8,7 @@ use crate::credential::Credential;
 use crate::state::{Key, Local, LocalCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{SERF_HEALTH, folded};
-use lictor_catalog::{Check, Service};
+use lictor_catalog::{Check, Index, Service};
 use std::sync::Arc;
 
 /// Maximum number of checks in a write that does not include their service.
@@ -102,7 +102,9 @@ impl ServiceDiff<'_> {
     }
 
     fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
-        if folded(&check.id) == folded(SERF_HEALTH) || check.is_reachability() {
+        // The sender of a request waits for its answer. One that is still there at the next read has lost its sender.
+        let is_awaited = check.is_removal_request() && (check.output.is_empty() || check.modify_index == Index(0));
+        if folded(&check.id) == folded(SERF_HEALTH) || check.is_reachability() || is_awaited {
             return None;
         }
         let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());

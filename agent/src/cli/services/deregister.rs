@@ -1,13 +1,21 @@
-//! `services deregister`: by id, or by the definitions in files.
+//! `services deregister`: by id, or by the definitions in files, at this agent or on any node.
 
+use crate::cli::args::text;
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, maint};
-use clap::{Arg, ArgMatches, Command};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgMatches, Command};
+use reqwest::Method;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(
-        command.args([Arg::new("id").long("id").value_name("ID").help("Id of the instance"), super::files_argument()]),
+        command.args([
+            text("id", "ID", "Id of the instance"),
+            text("node", "NAME", "Node of the instance, if that is not the agent's")
+                .value_parser(NonEmptyStringValueParser::new()),
+            super::files_argument(),
+        ]),
     )
 }
 
@@ -29,11 +37,16 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
     };
     let client = environment.client(matches)?;
+    let node = matches.get_one::<String>("node");
     let mut lines = String::new();
     for id in ids {
-        let path = format!("/v1/agent/service/deregister/{}", client::escape(&id));
-        if let Err(error) = client.send_ok(reqwest::Method::PUT, &path, &[], Vec::new()) {
-            let hint = if error.is_not_found() { maint::nearest_service(&client, &id) } else { None };
+        let escaped = client::escape(&id);
+        let (method, path, query) = match node {
+            Some(node) => (Method::DELETE, format!("/v1/catalog/instances/{escaped}"), vec![("node", node.clone())]),
+            None => (Method::PUT, format!("/v1/agent/service/deregister/{escaped}"), Vec::new()),
+        };
+        if let Err(error) = client.send_ok(method, &path, &query, Vec::new()) {
+            let hint = if error.is_not_found() && node.is_none() { maint::nearest_service(&client, &id) } else { None };
             return Err(CommandError::context(format!("Error deregistering service {id:?}"))(error).hint(hint));
         }
         lines.push_str(&format!("Deregistered service: {id}\n"));

@@ -1,9 +1,9 @@
-//! Drains, maintenance and the transfer of leadership.
+//! Drains, maintenance, deregistration and the transfer of leadership.
 
 use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect, rows_begin_with};
 use crate::browser::Browser;
 use crate::cluster::{Cluster, until};
-use serde_json::{Value, json};
+use serde_json::json;
 
 const LOCAL: &str = "services/web/instances/atlas/web%201";
 const REMOTE: &str = "services/web/instances/boreas/web%202";
@@ -29,6 +29,7 @@ async fn operations_are_offered_only_with_permission() {
     site.sign_in(&mut browser, READ_ONLY);
     for (path, label, reason) in [
         (LOCAL, "End maintenance", "lacks service:write on “web”"),
+        (REMOTE, "Deregister", "lacks service:write on “web”"),
         ("nodes/atlas", "Drain", "lacks node:write on “atlas”"),
         ("cluster", "Transfer leadership", "lacks operator:write"),
     ] {
@@ -51,6 +52,12 @@ async fn operations_are_offered_only_with_permission() {
     browser.shows("The node atlas is in maintenance: kernel update");
     site.open(&mut browser, "nodes/atlas");
     end_maintenance(&site, &mut browser).await;
+
+    site.open(&mut browser, REMOTE);
+    browser.click("Deregister");
+    browser.click("Yes, deregister it");
+    browser.shows("Instance deregistered.");
+    assert_eq!(site.get("catalog/service/web").await.as_array().map(Vec::len), Some(1));
 
     let leader = cluster.leader(&site.servers).await;
     browser.click("Cluster");
@@ -116,5 +123,7 @@ async fn another_agent_gets_a_command(site: &Site<'_>, browser: &mut Browser) {
     }
     assert_eq!(put("service/maintenance/web%202?enable=true&reason=repair").await, 200);
     browser.shows("lictor maint -disable -service='web 2'");
-    assert_eq!(browser.value("document.querySelector('main form, main button:not(.copy)')"), Value::Null);
+    let controls =
+        "[...document.querySelectorAll('main form, main button:not(.copy)')].map((control) => control.innerText)";
+    assert_eq!(browser.value(controls), json!(["Deregister"]));
 }

@@ -4,7 +4,7 @@ use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::openapi::mesh::Document;
-use crate::http::openapi::{body, json, list, one, param};
+use crate::http::openapi::{body, json, list, one, param, words};
 use crate::http::route::Permission::{Filtered, Open, Read};
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -49,6 +49,11 @@ pub(super) const READS: &[Route] = &[
         &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG],
         list::<CatalogService<'_>>(),
     ),
+    get("/v1/catalog/instances/{id}", Filtered, Catalog, catalog::instances).says(
+        "The instances with this ID, each with its node; an addition to Consul's API",
+        &[param::READ],
+        list::<CatalogService<'_>>(),
+    ),
     get("/v1/catalog/gateway-services/{service}", Read(Resource::Service), Catalog, mesh::of_gateway).says(
         "The services behind a gateway",
         &[param::READ],
@@ -65,6 +70,17 @@ pub(super) const WRITES: &[Route] = &[
         .says("Removes a service, a check or a whole node from the catalog", &[param::DATACENTER], TRUE)
         .reads(json::<body::Deregistration>())
         .or(&[INVALID_REQUEST]),
+    catalog_write(Method::Delete, "/v1/catalog/instances/{id}", Filtered, Body::None, catalog::remove_instance)
+        .says(
+            "Deregisters an instance from the catalog and from its agent; an addition to Consul's API",
+            &[param::DATACENTER, param::INSTANCE_NODE],
+            TRUE,
+        )
+        .or(&[
+            NOT_FOUND,
+            words(409, "The instance would return, such as one from a file; the text says why."),
+            words(504, "Its agent has not responded."),
+        ]),
 ];
 
 pub(super) const COORDINATES: &[Route] = &[

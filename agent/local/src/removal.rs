@@ -1,0 +1,99 @@
+//! Deregistrations that no client of this agent has requested: of services that stay critical, and on a request through
+//! another agent.
+
+use super::change::Change;
+use super::credential::Credential;
+use super::effect::Effect;
+use super::state::{Key, Local, LocalCheck};
+use crate::checks::DEREGISTER_AFTER_MIN;
+use lictor_base::time::Instant;
+use lictor_catalog::command::{Command, Register};
+use lictor_catalog::model::{ServiceId, folded};
+use lictor_catalog::{Check, Index, Node};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How often critical services are checked for removal.
+const REAP_INTERVAL: Duration = Duration::from_secs(30);
+const FROM_FILE: &str = "it is defined in a configuration file; remove it there, and run `lictor reload`";
+
+impl Local {
+    /// Sets the `deregister_critical_service_after` of services that are registered over HTTP, and have none.
+    #[doc(hidden)]
+    pub fn set_default_deregister_after(&mut self, now: Instant, limit: Option<Duration>) {
+        self.default_deregister_after = limit.map(|limit| limit.max(DEREGISTER_AFTER_MIN));
+        if limit.is_some() {
+            self.schedule_reaping(now);
+        }
+    }
+
+    /// How long a check may be critical before its service is deregistered.
+    fn deregister_after(&self, check: &LocalCheck) -> Option<Duration> {
+        let spec = check.spec.as_ref()?;
+        let key = spec.service_id.folded();
+        let service = self.services.get(&key)?;
+        let has_limit =
+            |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
+        let takes_default = || !service.from_file && !self.checks_of(&key).any(has_limit);
+        spec.deregister_after.or_else(|| self.default_deregister_after.filter(|_| takes_default()))
+    }
+
+    /// Deregisters services with a check that has been critical for longer than its definition allows.
+    pub(super) fn reap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let limited = self.default_deregister_after.is_some()
+            || self.checks.values().any(|check| self.deregister_after(check).is_some());
+        self.reap_at = limited.then(|| now + REAP_INTERVAL);
+        let expired: BTreeMap<Key, ServiceId> = self
+            .checks
+            .iter()
+            .filter(|(key, check)| {
+                !self.flapping.contains(*key) && !self.protected.contains(&check.row.service_id.folded())
+            })
+            .map(|(_, check)| check)
+            .filter(|check| {
+                let critical_for = check.critical_since.map(|since| now.since(since));
+                matches!((critical_for, self.deregister_after(check)), (Some(span), Some(limit)) if span > limit)
+            })
+            .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
+            .collect();
+        for (key, id) in expired {
+            let leaving = |change: &Change| matches!(change, Change::DeregisterService(id) if *folded(id) == *key);
+            if self.staged.values().any(leaving) {
+                continue;
+            }
+            effects.push(Effect::Warn(format!(
+                "service {id:?} was critical for longer than its deregister_critical_service_after: deregistering it"
+            )));
+            if let Err(refused) = self.apply(now, Change::DeregisterService(id), effects) {
+                effects.push(Effect::Warn(refused.to_string()));
+            }
+        }
+    }
+
+    pub(super) fn schedule_reaping(&mut self, now: Instant) {
+        self.reap_at.get_or_insert(now + REAP_INTERVAL);
+    }
+
+    /// Deregisters the service of a [request](Check::removal_request). If it stays, returns the write that says why.
+    #[doc(hidden)]
+    pub fn remove_on_request(
+        &mut self,
+        now: Instant,
+        request: &Check,
+        effects: &mut Vec<Effect>,
+    ) -> Option<(Command, Credential)> {
+        let id = &request.service_id;
+        let key = id.folded();
+        // Anti-entropy removes an instance that only the catalog has.
+        let service = self.services.get(&key).filter(|_| self.service_expected(&key))?;
+        let output = if service.from_file {
+            FROM_FILE.to_owned()
+        } else {
+            effects.push(Effect::Warn(format!("deregistering service {id:?}, as requested through the catalog")));
+            self.apply(now, Change::DeregisterService(id.clone()), effects).err()?.to_string()
+        };
+        let checks = vec![Check { output, modify_index: Index(0), ..request.clone() }];
+        let register = Register { node: Node::clone(&self.node), skip_node_update: true, service: None, checks };
+        Some((Command::Register(Box::new(register)), self.credential_of(&key)))
+    }
+}
