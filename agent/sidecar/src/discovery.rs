@@ -1,20 +1,27 @@
 //! Watches the instances of each upstream with blocking queries.
+//!
+//! `A.B` means the service of that name while it has instances, and otherwise those of `B` with the tag `A`.
 
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::Proxy;
-use crate::settings::Settings;
+use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use http::Method;
+use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
+use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
 use lictor_runtime::os::clock;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// With the agent's jitter, this stays within a request's timeout.
@@ -24,6 +31,9 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this long.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
+/// Bounds the rate of queries for whether a service exists.
+const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
+const EXISTENCE_RETRY: Backoff = Backoff::new(EXISTENCE_INTERVAL, Duration::from_secs(10));
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
@@ -78,14 +88,24 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
 /// are answered by the leader, so that an older list never replaces a newer one.
-async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
-    let spec = &upstream.spec;
-    let catalog = || lock(&upstream.catalog);
+fn query(spec: &UpstreamSpec, index: u64) -> Request {
     let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
-    request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
-    let request = catalog().only_changes(request);
+    if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) }
+}
+
+/// Whether a service has instances, and the index of that.
+async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(bool, Option<u64>), AgentError> {
+    let response = agent.send(query(spec, index)).await?.success()?;
+    Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
+}
+
+async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
+    let dotted = upstream.spec.dotted().filter(|_| upstream.is_dotted.load(Relaxed));
+    let spec = dotted.as_ref().unwrap_or(&upstream.spec);
+    let catalog = || lock(&upstream.catalog);
+    let request = catalog().only_changes(query(spec, index));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;
     let mut listing = Listing {
@@ -111,12 +131,24 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
     let denied = |reason: &str, rule: Rule| {
         Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule.to_string()) })
     };
-    let service = &upstream.spec.service;
-    let permission = json!([{"Resource": "service", "Segment": service, "Access": "read"}]);
-    let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permission)).await?;
+    let dotted = upstream.spec.dotted();
+    let names = Vec::from_iter([&upstream.spec].into_iter().chain(&dotted).map(|spec| &spec.service));
+    let permissions: Value =
+        names.iter().map(|name| json!({"Resource": "service", "Segment": name, "Access": "read"})).collect();
+    let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permissions)).await?;
     // Without ACLs, this request fails.
-    if response.status == 200 && response.json::<Value>()?[0]["Allow"] == false {
-        return denied("the token may not read it", Rule::exact(Resource::Service, service, Level::Read));
+    if response.status == 200 && response.json::<Vec<Value>>()?.iter().all(|decision| decision["Allow"] == false) {
+        let reason = match &names[..] {
+            [tagged, dotted] => format!("the token may read neither the service {tagged:?} nor {dotted:?}"),
+            _ => "the token may not read it".to_owned(),
+        };
+        return denied(&reason, Rule::exact(Resource::Service, &upstream.spec.service, Level::Read));
+    }
+    // During an outage, the agent may know only the name with the tag.
+    if let Some(dotted) = &dotted
+        && let Ok((exists, _)) = exists(agent, dotted, 0).await
+    {
+        upstream.is_dotted.store(exists, Relaxed);
     }
     let listing = fetch(agent, upstream, 0).await?;
     if listing.filtered && listing.instances.is_empty() && listing.excluded.is_empty() {
@@ -128,8 +160,49 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
 
 /// Never returns. While queries fail, the upstream keeps its instances.
 pub(crate) async fn watch(agent: &impl Agent, upstream: &Upstream) {
+    let mut index = upstream.index();
+    let Some(dotted) = upstream.spec.dotted() else { return watch_instances(agent, upstream, index).await };
+    loop {
+        let is_dotted = upstream.is_dotted.load(Relaxed);
+        tokio::select! {
+            () = existence_change(agent, &dotted, is_dotted) => {}
+            () = watch_instances(agent, upstream, index) => {}
+        }
+        upstream.is_dotted.store(!is_dotted, Relaxed);
+        *lock(&upstream.catalog) = Default::default();
+        index = 0;
+    }
+}
+
+/// Returns when a service has appeared, or has lost its last instance for longer than a deploy or a recovery takes.
+async fn existence_change(agent: &impl Agent, spec: &UpstreamSpec, did_exist: bool) {
+    let mut cursor = Cursor::new(EXISTENCE_RETRY);
+    let mut is_confirming = false;
+    loop {
+        match exists(agent, spec, cursor.index().unwrap_or(LOWEST_INDEX)).await {
+            Ok((exists, index)) if exists == did_exist => {
+                is_confirming = false;
+                cursor.advance(index);
+            }
+            Ok((false, _)) if !is_confirming => {
+                is_confirming = true;
+                cursor.advance(None);
+                agent.sleep(RECOVERY_TIME).await;
+            }
+            Ok(_) => return,
+            // The query for the instances reports it.
+            Err(_) => {
+                is_confirming = false;
+                cursor.fail(&mut Rng::new(clock::now().0));
+            }
+        }
+        agent.sleep(cursor.delay().max(EXISTENCE_INTERVAL)).await;
+    }
+}
+
+async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
-    retry.cursor.advance(Some(upstream.index()).filter(|index| *index > 0));
+    retry.cursor.advance(Some(index).filter(|index| *index > 0));
     let mut recovery_end = Instant(0);
     loop {
         let index = retry.cursor.index().unwrap_or_else(|| upstream.index().min(LOWEST_INDEX));
@@ -187,7 +260,6 @@ async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentEr
 mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
-    use crate::settings::UpstreamSpec;
     use http::HeaderMap;
     use lictor_mesh::{HealthEntry, Response};
 

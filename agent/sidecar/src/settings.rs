@@ -88,6 +88,12 @@ impl UpstreamSpec {
         name.eq_ignore_ascii_case(&self.service) || name.rsplit_once('.').is_some_and(is_tagged)
     }
 
+    /// Its tag and name, read as the name of one service with a dot; `None` if it has no tag.
+    #[doc(hidden)]
+    pub fn dotted(&self) -> Option<Self> {
+        Some(Self { service: format!("{}.{}", self.tag.as_ref()?, self.service), tag: None, ..self.clone() })
+    }
+
     /// One for each of its datacenters, the preferred one first.
     pub(crate) fn by_datacenter(&self) -> impl Iterator<Item = Self> {
         let names = [self.datacenter.clone()].into_iter().chain(self.failover.iter().cloned().map(Some));
@@ -107,7 +113,7 @@ impl UpstreamSpec {
         if service.is_empty() || tag == Some("") {
             return Err(UpstreamError::Form);
         }
-        if tag.is_some_and(|tag| tag.ends_with(".service")) {
+        if name.ends_with(".service.consul") {
             return Err(UpstreamError::DnsName);
         }
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(|| UpstreamError::Port(port.to_owned()))?;

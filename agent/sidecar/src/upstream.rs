@@ -12,6 +12,7 @@ use lictor_base::time::Instant;
 use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -28,6 +29,8 @@ pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
     pub(crate) options: UpstreamOptions,
     pub(crate) catalog: Mutex<Buckets>,
+    /// Whether the instances are those of [`UpstreamSpec::dotted`].
+    pub(crate) is_dotted: AtomicBool,
     tls: Option<Arc<Peer>>,
     /// Maximum number of requests or connections in progress.
     active_max: u64,
@@ -86,6 +89,7 @@ impl Upstream {
             options,
             spec,
             catalog: Mutex::default(),
+            is_dotted: AtomicBool::new(false),
             tls: None,
             active_max: u64::MAX,
             state: Mutex::new(state),

@@ -127,12 +127,14 @@ fn bind_ip(flag: &str, text: &str, host: &str, default: Ipv4Addr) -> Result<IpAd
 fn upstream(text: &str) -> Result<Upstream, CommandError> {
     let form = || CommandError::Usage(format!("-upstream={text}: write NAME:PORT, NAME:IP:PORT or NAME.query:PORT"));
     let (name, address) = text.split_once(':').ok_or_else(form)?;
-    let (name, kind) = match name.split_once('.').unwrap_or((name, "")) {
-        ("", _) => return Err(form()),
-        (name, "" | "service") => (name, Upstream::SERVICE),
-        (name, "query") => (name, "prepared_query"),
-        _ => return Err(form()),
+    let (name, kind) = match name.rsplit_once('.') {
+        Some((name, "" | "service")) => (name, Upstream::SERVICE),
+        Some((name, "query")) => (name, "prepared_query"),
+        _ => (name, Upstream::SERVICE),
     };
+    if name.is_empty() {
+        return Err(form());
+    }
     let (host, port) = host_and_port("upstream", address)?;
     Ok(Upstream {
         destination_type: kind.to_owned(),
@@ -156,7 +158,8 @@ mod tests {
         };
         assert_eq!(parse("db:1").unwrap(), "service db 127.0.0.1 1");
         assert_eq!(parse("db.query:[::1]:2").unwrap(), "prepared_query db ::1 2");
-        for text in ["db", ":1", "db:0", "db.tag:1", "db:host:1"] {
+        assert_eq!(parse("user.rpc:1").unwrap(), "service user.rpc 127.0.0.1 1");
+        for text in ["db", ":1", "db:0", ".query:1", "db:host:1"] {
             assert_eq!(parse(text), None, "{text}");
         }
     }

@@ -219,15 +219,14 @@ impl Flags<'_> {
         if !self.is_on("connect")? {
             return port.map_or(Ok(None), |port| Err(usage("connect-port", &port.to_string(), "also give -connect")));
         }
-        if let Some(tagged) = upstreams.iter().find(|upstream| upstream.tag.is_some()) {
-            let remedy = "the mesh has no tags; select instances with the subsets of a service-resolver";
-            return Err(CommandError::Usage(format!("the upstream {:?}: {remedy}", tagged.to_string())));
-        }
         if let Some(upstream) = upstreams.iter().find(|upstream| !upstream.failover.is_empty()) {
             let remedy = "in the mesh, list the datacenters in the Failover of a service-resolver";
             return Err(CommandError::Usage(format!("the upstream {:?}: {remedy}", upstream.to_string())));
         }
-        Ok(Some(ConnectOptions { port, upstreams: upstreams.to_vec() }))
+        // The mesh has no tags, so a dot is part of the name.
+        let upstreams =
+            upstreams.iter().map(|upstream| upstream.dotted().unwrap_or_else(|| upstream.clone())).collect();
+        Ok(Some(ConnectOptions { port, upstreams }))
     }
 
     pub(super) fn service_file(&self) -> Result<ServiceFile, CommandError> {

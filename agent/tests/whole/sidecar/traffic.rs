@@ -308,3 +308,38 @@ async fn a_new_token_applies_to_an_upstream_that_does_not_change() {
     std::fs::write(&file, secure.token("all", RULES).await).unwrap();
     sidecar.logs("count=2").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_with_a_dot_is_a_service_once_that_exists_and_a_tag_before() {
+    let secure = Secure::new(1).await;
+    let ip = secure.cluster.ip(20);
+    let register = async |name: &str| {
+        let listener = TcpListener::bind((ip, 0)).await.unwrap();
+        let service = json!({"Service": name, "Tags": ["user"], "Port": listener.local_addr().unwrap().port()});
+        secure
+            .admin_request("PUT", "/v1/catalog/register", json!({"Node": "a", "Address": ip, "Service": service}))
+            .await;
+        listener
+    };
+    let reaches = async |listener: &TcpListener, port: u16| {
+        until("a connection at the instance", async || {
+            let _client = TcpStream::connect((ip, port)).await.ok()?;
+            tokio::time::timeout(Duration::from_millis(200), listener.accept()).await.ok()?.ok()
+        })
+        .await;
+    };
+    let balancer = |token: &str, port: u16| {
+        let flags = format!("{} -token={token} -upstream-bind={ip} -upstream=user.rpc:{port}", at(&secure.servers[0]));
+        Sidecar::start(&secure.cluster, &flags, &["cat"])
+    };
+    let tagged = register("rpc").await;
+    let _early = balancer(&secure.root, 9000);
+    reaches(&tagged, 9000).await;
+    let dotted = register("user.rpc").await;
+    reaches(&dotted, 9000).await;
+
+    drop(dotted);
+    let dotted = register("user.rpc").await;
+    let _narrow = balancer(&secure.token("narrow", &RULES.replace("web", "user.rpc")).await, 9001);
+    reaches(&dotted, 9001).await;
+}
