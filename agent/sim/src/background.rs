@@ -66,7 +66,7 @@ impl World {
     }
 }
 
-async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<Vec<u8>>>) {
+async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<CacheFiles>>) {
     match task {
         Task::Join => {
             let _ = lictor_api::tasks::join::run(host, peers, || {}).await;
@@ -78,8 +78,11 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
         Task::Cache => {
             let cache = host.state.cache();
             cache.lock().heed(&host.speakers().secret_for_dns());
-            if let Some(bytes) = &*lock(cache_file) {
-                cache.lock().restore(bytes, host.now(), host.unix_ms()).expect("the agent's own file");
+            if let Some(CacheFiles { views, permissions }) = &*lock(cache_file) {
+                cache.lock().restore(views, host.now(), host.unix_ms()).expect("the agent's own file");
+                if let Some(permissions) = permissions {
+                    cache.lock().restore_permissions(permissions).expect("the agent's own file");
+                }
             }
             let persist = subscription::persist(host, cache, || async { save_cache(host, cache_file) });
             join(subscription::run(host, cache), persist).await;
@@ -120,8 +123,14 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
     }
 }
 
-fn save_cache(host: &SimHost, file: &Mutex<Option<Vec<u8>>>) {
+/// What a client agent has saved of its cache.
+pub(super) struct CacheFiles {
+    views: Vec<u8>,
+    permissions: Option<Vec<u8>>,
+}
+
+fn save_cache(host: &SimHost, file: &Mutex<Option<CacheFiles>>) {
     if let Some(snapshot) = host.state.cache().lock().to_save(host.now(), host.unix_ms()) {
-        *lock(file) = Some(snapshot.encode());
+        *lock(file) = Some(CacheFiles { permissions: snapshot.encode_permissions(), views: snapshot.encode() });
     }
 }

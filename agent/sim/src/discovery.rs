@@ -4,12 +4,14 @@
 //! the catalog that any server publishes is kept as the truth.
 
 use super::client::call;
-use super::dns::{self, Instances};
+use super::dns::{self, Basis, Resolution};
 use super::production::Token;
 use super::task::{Origin, TaskOutput};
 use super::watchers::Watchers;
 use super::world::{MS, World};
 use crate::Node;
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::Name;
 use lictor_api::cache::lookup::Staleness;
 use lictor_api::call::{Call, Method};
 use lictor_api::dispatch;
@@ -18,17 +20,21 @@ use lictor_catalog::{Index, Store};
 use lictor_gossip::MemberStatus;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The services that agents register, each with its number of checks.
 pub(super) const SERVICES: [(&str, usize); 3] = [("web", 1), ("extra", 0), ("db", 2)];
 const INTERVAL: u64 = 50 * MS;
+/// Of so many probes, few look up the targets of a current answer.
+const TARGETS_EVERY: usize = 16;
 const TEMPORARY_TOKENS: usize = 3;
 
 /// A request of the workload.
 #[derive(Debug)]
 pub(super) struct Probe {
     pub(super) node: usize,
+    pub(super) node_name: String,
     /// The process that got it.
     pub(super) life: u64,
     pub(super) begun: u64,
@@ -39,8 +45,17 @@ pub(super) struct Probe {
 
 #[derive(Debug)]
 pub(super) enum ProbeResult {
-    Lookup { service: &'static str, max_age: Duration, instances: Option<Instances> },
-    Token { token: Token, target: &'static str, status: u16 },
+    Lookup {
+        service: &'static str,
+        max_age: Duration,
+        resolution: Option<Resolution>,
+        unresolved: Option<(Name, ResponseCode)>,
+    },
+    Token {
+        token: Token,
+        target: &'static str,
+        status: u16,
+    },
 }
 
 /// Since when each of these conditions has held for an agent without interruption.
@@ -184,6 +199,7 @@ impl World {
         let life = self.nodes.get(node).filter(|node| self.is_awake(node))?.life;
         self.discovery.probes.push(Probe {
             node,
+            node_name: self.nodes[node].name.clone(),
             life,
             begun: self.now,
             ended: None,
@@ -198,11 +214,17 @@ impl World {
         };
         let max_age = Staleness::of(&config.dns_config).max_age();
         let Some(number) = self.begin_probe(node) else { return };
+        // Other client agents must meet an outage without having looked up any target.
+        let follows_targets = node <= self.setup.servers && number % TARGETS_EVERY < 2;
         self.spawn(node, Origin::Own, async move |host| {
-            TaskOutput::Probe(
-                number,
-                ProbeResult::Lookup { service, max_age, instances: dns::look_up(host, service).await },
-            )
+            let name = format!("{service}.service.consul.");
+            let resolution = dns::resolve(Arc::clone(&host), &name).await;
+            let unresolved = match resolution.as_ref().filter(|found| follows_targets || found.basis != Basis::Current)
+            {
+                Some(resolution) => dns::unresolved_target(host, &name, resolution).await,
+                None => None,
+            };
+            TaskOutput::Probe(number, ProbeResult::Lookup { service, max_age, resolution, unresolved })
         });
     }
 

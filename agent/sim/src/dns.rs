@@ -1,17 +1,18 @@
-//! SRV queries at any agent: the real DNS code and client cache, without the socket.
+//! DNS queries at any agent: the real DNS code and client cache, without the socket.
 
 use super::host::SimHost;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, Record, RecordType};
+use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_api::cache::dns::{DnsLookup, DnsRows};
 use lictor_api::cache::lookup::Staleness;
 use lictor_api::host::Host as _;
+use lictor_base::sync::lock;
 use lictor_catalog::{Scope, Status, Store, query};
 use lictor_dns::message::{self, Client, Needs, Outcome, Transport};
 use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The node and port of each healthy instance.
@@ -20,6 +21,27 @@ pub(super) type Instances = BTreeSet<(String, u16)>;
 struct CacheSource {
     host: Arc<SimHost>,
     max_age: Duration,
+    basis: Mutex<Basis>,
+}
+
+/// The rows that a response was made from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// A state that a leader has confirmed lately.
+    #[default]
+    Current,
+    /// An older one, with the agent's own registrations as they are now.
+    Stale,
+    /// Only some instances.
+    Incomplete,
+}
+
+/// The response to an SRV query.
+#[derive(Debug)]
+pub(super) struct Resolution {
+    pub(super) instances: Instances,
+    pub(super) basis: Basis,
+    targets: Vec<Name>,
 }
 
 impl CacheSource {
@@ -47,6 +69,18 @@ impl Source for CacheSource {
         self.lookup().fetch_remote(datacenter, scope).await
     }
 
+    fn is_stale(&self, rows: &DnsRows) -> bool {
+        let is_stale = rows.fresh_version().is_none();
+        if is_stale {
+            *lock(&self.basis) = if rows.is_incomplete() { Basis::Incomplete } else { Basis::Stale };
+        }
+        is_stale
+    }
+
+    fn is_incomplete(&self, rows: &DnsRows) -> bool {
+        rows.is_incomplete()
+    }
+
     fn now_unix(&self) -> u32 {
         u32::try_from(self.host.unix_ms() / 1000).unwrap_or(u32::MAX)
     }
@@ -62,12 +96,44 @@ pub(super) async fn look_up(host: Arc<SimHost>, service: &str) -> Option<Instanc
 }
 
 pub(super) async fn look_up_name(host: Arc<SimHost>, name: &str) -> Option<Instances> {
-    let name = Name::from_ascii(name).expect("a valid name");
+    Some(resolve(host, name).await?.instances)
+}
+
+/// Sends an SRV query; `None` for SERVFAIL.
+pub(super) async fn resolve(host: Arc<SimHost>, name: &str) -> Option<Resolution> {
+    let (response, basis) = query(host, Name::from_ascii(name).expect("a valid name"), RecordType::SRV).await;
+    let records = response.answers.iter().filter_map(|record| match &record.data {
+        RData::SRV(srv) => Some(srv),
+        _ => None,
+    });
+    let node = |target: &Name| String::from_utf8_lossy(target.iter().next().unwrap_or_default()).into_owned();
+    let instances = records.clone().map(|srv| (node(&srv.target), srv.port)).collect();
+    let targets = records.map(|srv| srv.target.clone()).collect();
+    (response.metadata.response_code != ResponseCode::ServFail).then_some(Resolution { instances, basis, targets })
+}
+
+/// A target of `first` that does not resolve, although the next response for `name` has it too.
+pub(super) async fn unresolved_target(
+    host: Arc<SimHost>,
+    name: &str,
+    first: &Resolution,
+) -> Option<(Name, ResponseCode)> {
+    for target in &first.targets {
+        let (response, _) = query(Arc::clone(&host), target.clone(), RecordType::A).await;
+        if response.answers.is_empty() && resolve(Arc::clone(&host), name).await?.targets.contains(target) {
+            return Some((target.clone(), response.metadata.response_code));
+        }
+    }
+    None
+}
+
+pub(super) async fn query(host: Arc<SimHost>, name: Name, kind: RecordType) -> (Message, Basis) {
     let settings = Settings { datacenter: host.facts().config.datacenter.clone(), ..Settings::default() };
     let mut request = Message::new(1, MessageType::Query, OpCode::Query);
-    request.add_query(Query::query(name, RecordType::SRV));
+    request.add_query(Query::query(name, kind));
     let request = request.to_vec().expect("a valid query");
-    let source = CacheSource { max_age: Staleness::of(&host.facts().config.dns_config).max_age(), host };
+    let max_age = Staleness::of(&host.facts().config.dns_config).max_age();
+    let source = CacheSource { host, max_age, basis: Mutex::default() };
     let client = Client { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
     let mut response = Vec::new();
     let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);
@@ -76,13 +142,8 @@ pub(super) async fn look_up_name(host: Arc<SimHost>, name: &str) -> Option<Insta
             message::resolve(&mut question, scope, &settings, &source, async {}, &mut |_| 0, &mut response).await;
         resolved.expect("no recursors are configured");
     }
-    let response = Message::from_vec(&response).expect("the agent's own response");
-    let instance = |record: &Record| match &record.data {
-        RData::SRV(srv) => Some((String::from_utf8_lossy(srv.target.iter().next()?).into_owned(), srv.port)),
-        _ => None,
-    };
-    (response.metadata.response_code != ResponseCode::ServFail)
-        .then(|| response.answers.iter().filter_map(instance).collect())
+    let basis = *lock(&source.basis);
+    (Message::from_vec(&response).expect("the agent's own response"), basis)
 }
 
 /// What a look-up in this catalog must return.

@@ -44,9 +44,13 @@ mod net;
 #[cfg(test)]
 mod network_tests;
 mod node;
+#[cfg(test)]
+mod outage_tests;
 mod production;
 #[cfg(test)]
 mod read_tests;
+#[cfg(test)]
+mod removal_tests;
 #[cfg(test)]
 mod retry_tests;
 mod roster;

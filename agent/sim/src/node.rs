@@ -102,7 +102,7 @@ pub struct Node {
     /// The times of its `retry_join` attempts.
     pub(super) join_rounds: Vec<u64>,
     pub(super) bug: Option<Bug>,
-    pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
+    pub(super) cache_file: Arc<Mutex<Option<crate::background::CacheFiles>>>,
 }
 
 /// A process with all its volatile state.

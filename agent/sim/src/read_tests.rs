@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-const CLIENT: usize = 3;
+pub(super) const CLIENT: usize = 3;
 /// Its `down_policy` is `deny`.
-const STRICT_CLIENT: usize = 5;
+pub(super) const STRICT_CLIENT: usize = 5;
 const WEB: &str = "/v1/health/service/web?passing";
 
 /// Three servers, three client agents, and `web` on the external node `a`.
-fn cluster(seed: u64) -> World {
+pub(super) fn cluster(seed: u64) -> World {
     let algorithm = if seed.is_multiple_of(2) { Algorithm::Raft } else { Algorithm::Paxos };
     let mut world = World::production(Setup::new(algorithm, seed, 3, 3));
     world.run(10 * SECOND);
@@ -31,7 +31,7 @@ fn cluster(seed: u64) -> World {
 }
 
 impl World {
-    fn finish<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    pub(super) fn finish<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &mut self,
         node: usize,
         task: impl FnOnce(Arc<SimHost>) -> F,
@@ -53,7 +53,7 @@ impl World {
         assert_eq!(self.answer(self.leader().unwrap(), method, target, body, SECOND).unwrap().status, 200);
     }
 
-    fn instance(&mut self, service: &str, node: &str, status: &str) {
+    pub(super) fn instance(&mut self, service: &str, node: &str, status: &str) {
         let check = json!({"Name": service, "ServiceID": service, "Status": status});
         let body = json!({"Node": node, "Address": "10.9.0.1", "Service": {"Service": service}, "Check": check});
         self.manage(Method::Put, "/v1/catalog/register", &body.to_string());
@@ -68,7 +68,7 @@ impl World {
         })
     }
 
-    fn stop_servers(&mut self) {
+    pub(super) fn stop_servers(&mut self) {
         (0..3).for_each(|server| self.crash(server, false));
         self.run(20 * SECOND);
     }
@@ -191,10 +191,10 @@ fn a_deleted_or_expired_token_gets_no_cached_response() {
 }
 
 #[test]
-fn a_missing_name_is_cached_until_it_is_registered_or_the_servers_are_lost() {
+fn a_missing_name_is_cached_until_it_is_registered() {
     let mut world = cluster(0);
     for name in ["new", "never"] {
-        (0..2).for_each(|_| assert_eq!(world.resolve(CLIENT, name), (Some(0), true)));
+        assert_eq!(world.resolve(CLIENT, name), (Some(0), true));
         world.run(20 * SECOND);
         assert_eq!(world.resolve(CLIENT, name), (Some(0), false));
     }
@@ -202,7 +202,7 @@ fn a_missing_name_is_cached_until_it_is_registered_or_the_servers_are_lost() {
     world.run(100 * MS);
     assert_eq!(world.resolve(CLIENT, "new"), (Some(1), false));
     world.stop_servers();
-    assert_eq!(["new", "never"].map(|name| world.resolve(CLIENT, name).0), [Some(1), None]);
+    assert_eq!(["new", "never", "unasked"].map(|name| world.resolve(CLIENT, name).0), [Some(1), Some(0), None]);
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod endpoint;
 mod enrolment;
 mod envoy;
 mod events;
+mod everyday;
 mod exposure;
 mod faces;
 mod faults;

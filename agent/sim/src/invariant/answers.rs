@@ -1,8 +1,9 @@
 //! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
-//! of one client agent process never go back in time.
+//! of one client agent process never go back in time. An answer in an outage may differ in the agent's own instances, and
+//! may have only some of the others.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
-use crate::dns::{self, Instances};
+use crate::dns::{self, Basis, Instances, Resolution};
 use crate::task::nanos;
 use crate::{SECOND, Simulation};
 use std::collections::BTreeMap;
@@ -21,11 +22,16 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
         // For each process: when its answers were given, and the earliest period that each can be of.
         let mut given: BTreeMap<(usize, u64), Vec<(u64, usize)>> = BTreeMap::new();
         for probe in &discovery.probes {
-            let Some((ended, ProbeResult::Lookup { service, max_age, instances })) = &probe.ended else { continue };
+            let Some((ended, ProbeResult::Lookup { service, max_age, resolution, .. })) = &probe.ended else {
+                continue;
+            };
             let converged = probe.conditions.faultless.is_some_and(|since| since + CONVERGED_AFTER <= probe.begun);
-            let instances = match instances {
+            let resolution = match resolution {
                 _ if *service != name => continue,
-                Some(instances) => instances,
+                Some(Resolution { basis: Basis::Stale | Basis::Incomplete, .. }) if converged => {
+                    return Err(format!("a stale answer without a fault: {probe:?}"));
+                }
+                Some(resolution) => resolution,
                 None if converged => return Err(format!("SERVFAIL without a fault: {probe:?}")),
                 None => continue,
             };
@@ -35,7 +41,15 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             // A server that cannot write uses the leader's rows only while it reaches the leader.
             let earlier = earlier.filter(|_| !sim.world.nodes[probe.node].server);
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
-            let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
+            let others = |instances: &Instances| -> Instances {
+                instances.iter().filter(|(node, _)| !probe.node_name.eq_ignore_ascii_case(node)).cloned().collect()
+            };
+            let explains = |state: &Instances| match resolution.basis {
+                Basis::Current => *state == resolution.instances,
+                Basis::Stale => others(state) == others(&resolution.instances),
+                Basis::Incomplete => others(state).is_superset(&others(&resolution.instances)),
+            };
+            let period = locate(known, explains, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));
         }
     }
@@ -45,13 +59,13 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
 /// The first period from `earliest` on that explains an answer.
 fn locate(
     timeline: &[Period<Instances>],
-    answer: &Instances,
+    explains: impl Fn(&Instances) -> bool,
     probe: &Probe,
     earliest: usize,
     max_age: u64,
 ) -> Result<usize, &'static str> {
     let mut problem = "was never true";
-    for (position, period) in timeline.iter().enumerate().filter(|(_, period)| period.value == *answer) {
+    for (position, period) in timeline.iter().enumerate().filter(|(_, period)| explains(&period.value)) {
         if position < earliest {
             problem = "goes back in time";
         } else if period.until.saturating_add(max_age) < probe.begun {

@@ -23,6 +23,7 @@ mod registered;
 mod revoked;
 mod stale;
 mod state_machine;
+mod targets;
 mod waiters;
 mod watchers;
 
@@ -52,6 +53,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "indexes", check: indexes::check },
     Invariant { name: "checks", check: checks::check },
     Invariant { name: "answers", check: answers::check },
+    Invariant { name: "targets", check: targets::check },
     Invariant { name: "revoked", check: revoked::check },
     Invariant { name: "registered", check: registered::check },
     Invariant { name: "background", check: background::check },

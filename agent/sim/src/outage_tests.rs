@@ -1,0 +1,155 @@
+//! What DNS answers in a production cluster without servers.
+
+use crate::production::Token;
+use crate::read_tests::{CLIENT, STRICT_CLIENT, cluster};
+use crate::{SECOND, Setup, World, dns};
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::{Name, RecordType};
+use lictor_api::call::Method;
+use lictor_api::host::Host as _;
+use lictor_catalog::Status;
+use lictor_consensus::Algorithm;
+use lictor_core::act::AgentAction;
+use lictor_local::Change;
+use serde_json::json;
+use std::time::Duration;
+
+impl World {
+    /// The number of answers, or the error.
+    fn dig(&mut self, node: usize, name: &str, kind: RecordType) -> Result<usize, ResponseCode> {
+        let name = Name::from_ascii(name).unwrap();
+        let (response, _) = self.finish(node, move |host| dns::query(host, name, kind));
+        let code = response.metadata.response_code;
+        if code == ResponseCode::NoError { Ok(response.answers.len()) } else { Err(code) }
+    }
+
+    fn addresses(&mut self, node: usize, name: &str) -> Result<usize, ResponseCode> {
+        self.dig(node, &format!("{name}.consul."), RecordType::A)
+    }
+
+    pub(super) fn register_at(&mut self, node: usize, service: &str) {
+        let body = json!({"Name": service, "Port": 80, "Check": {"TTL": "24h", "Status": "passing"}});
+        self.put_as(service, node, "/v1/agent/service/register", &body.to_string());
+        self.run(SECOND);
+    }
+
+    fn stop_cleanly(&mut self, node: usize) {
+        self.terminate(node);
+        assert!(self.run_until(30 * SECOND, |world| world.process(node).is_none()));
+    }
+}
+
+#[test]
+fn rows_of_any_view_answer_and_prove_no_absence() {
+    let mut world = cluster(0);
+    world.instance("mail", "b", "passing");
+    world.instance("cache", "b", "critical");
+    world.instance("hidden", "c", "passing");
+    world.manage(Method::Post, "/v1/query", &json!({"Name": "geo", "Service": {"Service": "hidden"}}).to_string());
+    for name in ["web.service", "b.node", "geo.query"] {
+        assert_eq!(world.addresses(CLIENT, name), Ok(1), "{name}");
+    }
+    world.stop_servers();
+    for (name, expected) in [
+        ("a.node.dc1", Ok(1)),
+        ("c.node", Ok(1)),
+        ("mail.service", Ok(1)),
+        ("v1.mail.service", Err(ResponseCode::ServFail)),
+        ("cache.service", Err(ResponseCode::ServFail)),
+        // The query may have a token of its own.
+        ("hidden.service", Err(ResponseCode::ServFail)),
+        ("d.node", Err(ResponseCode::ServFail)),
+    ] {
+        assert_eq!(world.addresses(CLIENT, name), expected, "{name}");
+    }
+    assert_eq!(world.dig(CLIENT, "mail.service.consul.", RecordType::AAAA), Ok(0));
+    assert_eq!(world.dig(CLIENT, "1.0.9.10.in-addr.arpa.", RecordType::PTR), Ok(1));
+}
+
+#[test]
+fn a_node_that_is_known_to_be_gone_leaves_an_older_view() {
+    let mut world = cluster(1);
+    world.instance("web", "b", "passing");
+    assert_eq!(world.resolve(CLIENT, "web").0, Some(2));
+    // The next update ends the subscription to an unused view.
+    world.run(3700 * SECOND);
+    world.instance("web", "c", "passing");
+    world.run(SECOND);
+    world.manage(Method::Put, "/v1/catalog/deregister", r#"{"Node": "b"}"#);
+    world.run(SECOND);
+    assert_eq!(world.addresses(CLIENT, "b.node"), Err(ResponseCode::NXDomain));
+    world.stop_servers();
+    assert_eq!(world.addresses(CLIENT, "b.node"), Err(ResponseCode::NXDomain));
+    assert_eq!(world.resolve(CLIENT, "web").0, Some(2));
+}
+
+#[test]
+fn own_instances_have_their_present_health_also_after_a_clean_restart() {
+    let mut world = cluster(0);
+    for node in [CLIENT, STRICT_CLIENT] {
+        world.register_at(node, "web");
+        world.register_at(node, "extra");
+    }
+    assert_eq!(["web", "absent"].map(|name| world.resolve(CLIENT, name).0), [Some(3), Some(0)]);
+    world.stop_cleanly(CLIENT);
+    world.stop_servers();
+    world.start(CLIENT);
+    world.run(SECOND);
+    let own = format!("{}.node", world.nodes[CLIENT].name);
+    assert_eq!(world.addresses(CLIENT, &own), Ok(1));
+    for (status, expected) in
+        [(Status::Passing, [Some(3), Some(1), Some(0)]), (Status::Critical, [Some(2), None, Some(0)])]
+    {
+        for service in ["web", "extra"] {
+            let id = format!("service:{service}").into();
+            let change = Change::UpdateCheck { id, status, output: String::new() };
+            let action = AgentAction::Local(Box::new(change));
+            world.finish(CLIENT, async move |host| host.act(action, host.now() + Duration::from_secs(9)).await);
+        }
+        assert_eq!(["web", "extra", "absent"].map(|name| world.resolve(CLIENT, name).0), expected, "{status}");
+    }
+    assert_eq!(world.resolve(STRICT_CLIENT, "extra").0, None, "its down_policy is deny");
+}
+
+#[test]
+fn own_instances_stay_hidden_from_a_token_that_may_not_read_them() {
+    let mut world = cluster(0);
+    world.register_at(CLIENT, "web");
+    let host = &world.process(CLIENT).unwrap().host;
+    host.speakers().set_tokens(|tokens| tokens.dns = Token::Expiring.secret().into());
+    assert_eq!(world.resolve(CLIENT, "web").0, Some(0));
+    world.run(5 * SECOND);
+    world.stop_servers();
+    assert_eq!(world.resolve(CLIENT, "web").0, Some(0));
+}
+
+#[test]
+fn a_server_without_a_leader_leaves_out_its_own_failed_instance() {
+    let mut world = cluster(0);
+    world.register_at(1, "web");
+    assert_eq!(world.resolve(1, "web").0, Some(2));
+    world.net.partition(&[&[0], &[1], &[2]]);
+    world.run(6 * SECOND);
+    world.put_as("web", 1, "/v1/agent/check/fail/service:web", "");
+    world.run(10 * SECOND);
+    assert_eq!(world.resolve(1, "web").0, Some(1));
+}
+
+#[test]
+fn targets_in_another_datacenter_resolve_while_it_is_unreachable() {
+    let mut world = World::federated(Setup::new(Algorithm::Raft, 1, 3, 1), 2);
+    world.run(30 * SECOND);
+    let instance = json!({"Node": "a", "Address": "10.9.0.1", "Service": {"Service": "far"}});
+    assert_eq!(
+        world.answer(4, Method::Put, "/v1/catalog/register", &instance.to_string(), 5 * SECOND).unwrap().status,
+        200
+    );
+    world.run(SECOND);
+    assert_eq!(world.addresses(CLIENT, "far.service.dc2"), Ok(1));
+    (4..7).for_each(|server| world.crash(server, false));
+    world.run(20 * SECOND);
+    assert_eq!(
+        ["a.node.dc2", "b.node.dc2"].map(|name| world.addresses(CLIENT, name)),
+        [Ok(1), Err(ResponseCode::ServFail)]
+    );
+}
