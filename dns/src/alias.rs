@@ -117,8 +117,10 @@ impl<'a> PartialAnswer<'a> {
 
     /// Removes the SRV records of a target that does not resolve now. Fails if they were the only ones.
     fn remove_target(&mut self, target: &Name) -> Result<(), Unavailable> {
-        let answers = &mut self.answer.answers;
-        answers.retain(|record| !matches!(&record.data, RData::SRV(srv) if srv.target == *target));
+        let Answer { answers, additionals, .. } = &mut self.answer;
+        let cnames = additionals.iter().filter(|record| points_to(&record.data) == Some(target));
+        let names = Vec::from_iter(cnames.map(|record| &record.name).chain([target]));
+        answers.retain(|record| !matches!(&record.data, RData::SRV(srv) if names.contains(&&srv.target)));
         if answers.is_empty() { Err(Unavailable) } else { Ok(()) }
     }
 

@@ -67,6 +67,17 @@ fn rows_of_any_view_answer_and_prove_no_absence() {
 }
 
 #[test]
+fn a_target_resolves_before_the_silence_of_the_servers_is_noticed() {
+    let mut world = cluster(0);
+    assert_eq!(world.addresses(CLIENT, "web.service"), Ok(1));
+    (0..3).for_each(|server| world.pause(server, 60 * SECOND));
+    let start = world.now;
+    assert_eq!(world.addresses(CLIENT, "a.node"), Ok(1));
+    assert!(world.now - start < SECOND);
+    assert_eq!(world.addresses(CLIENT, "d.node"), Err(ResponseCode::ServFail));
+}
+
+#[test]
 fn a_node_that_is_known_to_be_gone_leaves_an_older_view() {
     let mut world = cluster(1);
     world.instance("web", "b", "passing");

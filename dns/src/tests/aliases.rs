@@ -83,6 +83,8 @@ async fn an_unavailable_target_fails_an_address_query_and_is_no_srv_target() {
     assert_eq!(response(&source, "db.service.consul. SRV").await, "SERVFAIL aa");
     let source = Partial { unavailable: Some(Scope::Service("db".to_owned())), ..source };
     let mixed = response(&source, "mixed.service.consul. SRV").await;
+    let by_port = response(&source, "_a._tcp.mixed.service.consul. SRV").await;
+    assert!(by_port.contains("SRV 1 1 7 ") && !by_port.contains("SRV 1 1 6 "), "{by_port}");
     assert!(mixed.contains("SRV 1 1 7 0a000007.addr") && !mixed.contains("db.service"), "{mixed}");
 }
 

@@ -16,6 +16,7 @@ use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
 use lictor_dns::{NoDatacenter, Provenance, Unavailable};
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ use std::time::Duration;
 const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum time that an outdated server waits for the leader's rows before it uses its own.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum time that a client agent waits for a node that another view contains.
+const KNOWN_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The store for one answer.
 pub struct DnsRows {
@@ -104,9 +107,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
             let view = state.cache().cached(host, scope, max_age);
-            // Other views have only some instances of a service, which is no reason to skip the servers.
-            let needs_no_fetch =
-                view.is_some() || (matches!(scope, Scope::Node(_)) && state.cache().lock().is_offline());
+            let needs_no_fetch = view.is_some() || state.cache().lock().is_offline();
             return Ok(if needs_no_fetch { self.client_rows(scope, view) } else { None });
         }
         let view = host.view();
@@ -124,9 +125,9 @@ impl<'a, H: Host> DnsLookup<'a, H> {
 
     /// Waits for the rows for which [`Self::load`] returned `None`.
     pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
-        let Self { host, state, max_age } = *self;
+        let host = self.host;
         if !host.facts().config.server {
-            return self.client_rows(scope, state.cache().fetch(host, scope, max_age).await).ok_or(Unavailable);
+            return self.fetch_at_client(scope).await.ok_or(Unavailable);
         }
         unless(sleep(host, FRESH_TIMEOUT), self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
     }
@@ -157,6 +158,21 @@ impl<'a, H: Host> DnsLookup<'a, H> {
             Some(view) if view.age < STALE => Some(view.into()),
             view => outage::known_rows(self.host, self.state.cache(), scope, view, self.max_age).map(DnsRows::from),
         }
+    }
+
+    async fn fetch_at_client(&self, scope: &Scope) -> Option<DnsRows> {
+        let Self { host, state, max_age } = *self;
+        let mut fetch = pin!(state.cache().fetch(host, scope, max_age));
+        // It takes seconds to notice that servers are silent. Other views have all of a node, but not of a service.
+        if matches!(scope, Scope::Node(_)) {
+            if let Some(view) = unless(sleep(host, KNOWN_NODE_TIMEOUT), &mut fetch).await {
+                return self.client_rows(scope, view);
+            }
+            if let Some(rows) = self.client_rows(scope, None) {
+                return Some(rows);
+            }
+        }
+        self.client_rows(scope, fetch.await)
     }
 
     async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {

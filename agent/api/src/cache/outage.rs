@@ -80,7 +80,7 @@ fn from_other_views<H: Host>(
     view: Option<&CachedRows>,
     max_age: Duration,
 ) -> Option<CachedRows> {
-    let sources = |is_source: &dyn Fn(&Scope) -> bool| {
+    let sources = |is_source: &dyn Fn(&Scope, &Store) -> bool| {
         let entries = cache.lock();
         let mut sources = entries.newer_views(scope, host.now(), is_source);
         sources.retain(|(_, rows)| rows.age <= max_age && is_authorized(host, &entries, rows, STALE));
@@ -88,15 +88,21 @@ fn from_other_views<H: Host>(
     };
     match scope {
         // An SRV answer has shown the address of each node in it, also that of a prepared query.
-        Scope::Node(name) => newest_node(scope, sources(&|_| true), |store| store.node(name)),
+        Scope::Node(name) => {
+            newest_node(scope, sources(&|_, store| store.node(name).is_some()), |store| store.node(name))
+        }
         Scope::Address(address) => {
-            let sources = sources(&|other| is_for_dns_token(host, other));
+            let sources = sources(&|other, _| is_for_dns_token(host, other));
             newest_node(scope, sources, |store| query::node_at(store, *address))
         }
         // Some newer instances are worth less than a list that was complete.
         Scope::Service(name) if view.is_none_or(|view| view.store.sizes().instances == 0) => {
             // The view of an address has no checks.
-            let sources = sources(&|other| is_for_dns_token(host, other) && !matches!(other, Scope::Address(_)));
+            let sources = sources(&|other, store| {
+                is_for_dns_token(host, other)
+                    && !matches!(other, Scope::Address(_))
+                    && query::instances(store, name).next().is_some()
+            });
             instances(cache, name, sources)
         }
         _ => None,
@@ -116,7 +122,6 @@ fn newest_node(
 }
 
 fn instances(cache: &ClientCache, service: &str, mut sources: Vec<(Index, CachedRows)>) -> Option<CachedRows> {
-    sources.retain(|(_, rows)| query::instances(&rows.store, service).next().is_some());
     sources.sort_by_key(|(index, _)| *index);
     let age = sources.iter().map(|(_, rows)| rows.age).max()?;
     let mut store = Store::default().part(&Scope::Service(service.to_owned()));

@@ -34,6 +34,7 @@ hold! {
     indexes
     checks
     answers
+    targets
     revoked
     registered
     background

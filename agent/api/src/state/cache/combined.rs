@@ -2,7 +2,8 @@
 
 use super::{CachedRows, Entries};
 use lictor_base::time::Instant;
-use lictor_catalog::{Index, Scope};
+use lictor_catalog::model::folded;
+use lictor_catalog::{Index, Scope, Store};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,15 @@ impl Entries {
         &self,
         scope: &Scope,
         now: Instant,
-        is_source: impl Fn(&Scope) -> bool,
+        is_source: impl Fn(&Scope, &Store) -> bool,
     ) -> Vec<(Index, CachedRows)> {
         let own = self.index_of(scope);
         if own >= Some(self.position.index) {
             return Vec::new();
         }
-        let newer = self.views.iter().filter(|(other, view)| Some(view.index) > own && is_source(other));
+        let newer = self.views.iter().filter(|(other, view)| {
+            Some(view.index) > own && view.rows.as_ref().is_some_and(|(store, _)| is_source(other, store))
+        });
         newer.filter_map(|(_, view)| Some((view.index, view.cached_rows(now)?))).collect()
     }
 
@@ -37,13 +40,13 @@ impl Entries {
         if index >= self.position.index {
             return;
         }
-        let is_removed = |name: &Arc<str>| {
-            let view = self.views.get(&Scope::Node(name.to_string())).filter(|view| view.index > index);
-            view.and_then(|view| view.rows.as_ref()).is_some_and(|(store, _)| store.node(name).is_none())
-        };
-        let removed: Vec<_> = rows.store.nodes().map(|node| node.name.folded()).filter(is_removed).collect();
-        for node in removed {
-            Arc::make_mut(&mut rows.store).drop_node(&node);
+        for (scope, view) in self.views.iter().filter(|(_, view)| view.index > index) {
+            if let (Scope::Node(name), Some((store, _))) = (scope, &view.rows)
+                && store.node(name).is_none()
+                && rows.store.node(name).is_some()
+            {
+                Arc::make_mut(&mut rows.store).drop_node(&folded(name));
+            }
         }
     }
 }

@@ -32,9 +32,13 @@ impl Confirmation {
         Self(0_i64.saturating_add_unsigned(at.0).saturating_sub_unsigned(age))
     }
 
+    /// Zero if `later` is earlier.
+    pub(super) fn until(self, later: Self) -> Duration {
+        Duration::from_nanos(later.0.max(self.0).abs_diff(self.0))
+    }
+
     pub(super) fn age(self, now: Instant) -> Duration {
-        let now = 0_i64.saturating_add_unsigned(now.0);
-        Duration::from_nanos(now.max(self.0).abs_diff(self.0))
+        self.until(Self::new(now, Duration::ZERO))
     }
 }
 

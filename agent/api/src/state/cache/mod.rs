@@ -128,7 +128,9 @@ impl Entries {
     /// A view that can be served without a fetch.
     pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let own_write = self.recent_write(now);
-        let view = self.views.get_mut(scope).filter(|view| view.is_live() || (self.offline && view.is_subscribed()))?;
+        let is_served =
+            |view: &&mut CachedView| view.is_live() || (self.offline && view.is_fallback(self.position.confirmed));
+        let view = self.views.get_mut(scope).filter(is_served)?;
         view.used = now;
         // After a write by this agent, only a view confirmed since then may be served.
         let rows =
@@ -138,7 +140,7 @@ impl Entries {
 
     /// A view as it was last known, for when no server responds.
     pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
-        let view = self.views.get_mut(scope).filter(|view| view.is_subscribed())?;
+        let view = self.views.get_mut(scope).filter(|view| view.is_fallback(self.position.confirmed))?;
         view.used = now;
         view.cached_rows(now)
     }

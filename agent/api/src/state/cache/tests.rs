@@ -227,7 +227,8 @@ fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
     let file = cache.to_save(at(100), 1_000_000).unwrap().encode();
     let mut cache = Entries::default();
     cache.restore(&file, at(1), 1_020_000).unwrap();
-    assert_eq!(["web", "other"].map(|name| summary(cache.last(&scope(name), at(1)))), [Some((1, 20)), Some((0, 109))]);
+    assert_eq!(["web", "other"].map(|name| summary(cache.peek(&scope(name), at(1)))), [Some((1, 20)), Some((0, 109))]);
+    assert!(cache.last(&scope("other"), at(1)).is_none(), "it may have been registered since");
 }
 
 #[test]

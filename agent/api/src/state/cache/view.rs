@@ -6,6 +6,10 @@ use super::{CachedRows, row_count};
 use lictor_base::time::Instant;
 use lictor_catalog::{Index, PreparedQuery, Scope, Store, query};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Several heartbeats, each of which confirms all watched views.
+const ABSENCE_LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Whether the cache follows a view, and so when it may be served.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -61,6 +65,13 @@ impl CachedView {
 
     pub(super) fn is_live(&self) -> bool {
         self.subscription == Subscription::Live
+    }
+
+    /// Whether it is served while no server responds. A name that was missing long before the agent's `last_contact` with
+    /// a leader may have been registered since.
+    pub(super) fn is_fallback(&self, last_contact: Confirmation) -> bool {
+        self.is_subscribed()
+            && (self.has_existed || self.is_live() || self.confirmed.until(last_contact) < ABSENCE_LAG_MAX)
     }
 
     /// Notes that nothing updates the view any longer.
