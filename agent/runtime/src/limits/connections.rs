@@ -85,9 +85,9 @@ impl State {
         }
     }
 
-    /// Whether watchers that have no place of their own must leave the remaining ordinary ones to other requests.
+    /// Whether an address with many watchers must leave its remaining ordinary places to other requests.
     fn is_half_full(&self, from: IpAddr) -> bool {
-        self.watchers_max > 0 && self.open.get(&from).is_some_and(|counts| counts.ordinary > self.max / 2)
+        self.open.get(&from).is_some_and(|counts| counts.watchers >= self.max.max(1) && counts.ordinary > self.max / 2)
     }
 }
 
@@ -191,6 +191,8 @@ mod tests {
             let watchers = fill(&limiter, true);
             assert_eq!((watchers.len(), fill(&limiter, false).len()), (expected, 2));
             assert_eq!(watchers[0].try_admit(false), Ok(()));
+            let other = || limiter.acquire([10, 0, 0, 1].into()).filter(|permit| permit.try_admit(true).is_ok());
+            assert!(Vec::from_iter(std::iter::from_fn(other)).len() >= 4, "another address keeps its own limit");
             drop(watchers);
             let state = lock(&limiter.state);
             assert_eq!((state.open.len(), state.watchers), (0, 0));

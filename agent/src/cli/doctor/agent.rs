@@ -146,6 +146,12 @@ fn failure(error: Option<ClientError>) -> Finding {
             body,
             "Give a valid token with -token, -token-file or CONSUL_HTTP_TOKEN.",
         ),
+        ClientError::Status { status: 429, .. } => Finding::critical(
+            "http-api",
+            "The agent refuses requests",
+            error,
+            "Find the program that uses up this limit, or raise the limit and run `lictor reload`.",
+        ),
         other => Finding::critical("http-api", "The agent's HTTP API fails", other, "Read the agent's log."),
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Schedule {
     is_partial: bool,
     /// What the home server's clock said about this machine's then.
     skew: Option<Condition>,
+    /// `next` takes an unreachable server into account.
+    is_recheck_scheduled: bool,
 }
 
 fn heartbeat<H: Host>(host: &H) -> Option<Heartbeat> {
@@ -55,6 +57,7 @@ impl Schedule {
         // One server does not show whose clock is wrong.
         self.skew = heartbeat(host).filter(|_| !self.is_partial).and_then(|one| clock_skew(&[one.ahead_ms]));
         if !self.is_partial {
+            self.is_recheck_scheduled = false;
             let interval = ROUTINE_MIN.max(ROUTINE_PER_MEMBER * member_count(host));
             self.next = Some(host.now() + interval + host.rng().span(interval / 2));
         }
@@ -74,7 +77,10 @@ impl Schedule {
     fn note_servers<H: Host>(&mut self, host: &H) {
         let mut servers = forward::servers(host);
         servers.sort_unstable();
-        if servers.iter().any(|server| !self.servers.contains(server)) || self.has_unreachable_server(host) {
+        // One time is drawn for each examination: the earliest of many would undo the spread.
+        let needs_recheck = self.has_unreachable_server(host) && !self.is_recheck_scheduled;
+        self.is_recheck_scheduled |= needs_recheck;
+        if servers.iter().any(|server| !self.servers.contains(server)) || needs_recheck {
             let is_large = forward::is_in_large_cluster(host);
             let window = if is_large { SPREAD_PER_MEMBER * member_count(host) } else { Duration::ZERO };
             let due = host.now() + host.rng().span(window);
