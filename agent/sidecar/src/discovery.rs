@@ -88,8 +88,8 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
 /// are answered by the leader, so that an older list never replaces a newer one.
-fn query(spec: &UpstreamSpec, index: u64) -> Request {
-    let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
+fn query(path: &'static str, spec: &UpstreamSpec, index: u64) -> Request {
+    let mut request = Request::new(Method::GET, path, &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
     if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) }
@@ -97,7 +97,7 @@ fn query(spec: &UpstreamSpec, index: u64) -> Request {
 
 /// Whether a service has instances, and the index of that.
 async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(bool, Option<u64>), AgentError> {
-    let response = agent.send(query(spec, index)).await?.success()?;
+    let response = agent.send(query("/v1/catalog/service/", spec, index)).await?.success()?;
     Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
 }
 
@@ -105,7 +105,7 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     let dotted = upstream.spec.dotted().filter(|_| upstream.is_dotted.load(Relaxed));
     let spec = dotted.as_ref().unwrap_or(&upstream.spec);
     let catalog = || lock(&upstream.catalog);
-    let request = catalog().only_changes(query(spec, index));
+    let request = catalog().only_changes(query("/v1/health/service/", spec, index));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;
     let mut listing = Listing {
