@@ -320,7 +320,9 @@ impl LocalRegistry {
     /// The result of an [`Effect::Fetch`]; `None` if no server responded.
     pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<FetchResult>) {
         self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
-        if let Some(FetchResult::Rows(store)) = &rows {
+        if let Some(FetchResult::Rows(store)) = &rows
+            && self.sync.awaits(ticket)
+        {
             self.answer_removal_requests(now, store);
         }
         let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));

@@ -5,7 +5,7 @@ use super::change::Change;
 use super::credential::Credential;
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
-use crate::checks::DEREGISTER_AFTER_MIN;
+use crate::checks::{DEREGISTER_AFTER_MIN, Kind};
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
 use lictor_catalog::model::{ServiceId, folded};
@@ -15,6 +15,11 @@ use std::time::Duration;
 
 /// How often critical services are checked for removal.
 const REAP_INTERVAL: Duration = Duration::from_secs(30);
+/// An older request has lost its sender, and the instance may have been deployed again since.
+const REQUEST_AGE_MAX: Duration = Duration::from_secs(60);
+const EXPIRED: &str =
+    "by its clock, the request is over a minute old; check the clocks of that machine and of the leader";
+const OTHER_SERVICE: &str = "it has another service under this ID";
 const FROM_FILE: &str = "it is defined in a configuration file; remove it there, and run `lictor reload`";
 
 impl Local {
@@ -34,7 +39,9 @@ impl Local {
         let service = self.services.get(&key)?;
         let has_limit =
             |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
-        let takes_default = || !service.from_file && !self.checks_of(&key).any(has_limit);
+        // A proxy goes with its service, and an alias is also critical during maintenance.
+        let is_independent = !service.is_sidecar && !matches!(spec.kind, Kind::Alias { .. });
+        let takes_default = || is_independent && !service.from_file && !self.checks_of(&key).any(has_limit);
         spec.deregister_after.or_else(|| self.default_deregister_after.filter(|_| takes_default()))
     }
 
@@ -86,8 +93,14 @@ impl Local {
         let key = id.folded();
         // Anti-entropy removes an instance that only the catalog has.
         let service = self.services.get(&key).filter(|_| self.service_expected(&key))?;
-        let output = if service.from_file {
+        let age = request.removal_requested_ms().map(|sent| Duration::from_millis(sent.abs_diff(self.unix_ms(now))));
+        // Its sender's permission was checked for the service that had this ID in the catalog.
+        let output = if request.service_name != service.row.name {
+            OTHER_SERVICE.to_owned()
+        } else if service.from_file {
             FROM_FILE.to_owned()
+        } else if age.is_none_or(|age| age > REQUEST_AGE_MAX) {
+            EXPIRED.to_owned()
         } else {
             effects.push(Effect::Warn(format!("deregistering service {id:?}, as requested through the catalog")));
             self.apply(now, Change::DeregisterService(id.clone()), effects).err()?.to_string()

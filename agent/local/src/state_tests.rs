@@ -341,14 +341,31 @@ fn the_default_limit_applies_only_to_registrations_without_one() {
     bench.local.set_default_deregister_after(bench.now, Some(SECOND));
     for spec in [
         spec("plain", json!([{"TTL": "10s"}])),
+        spec("proxy", json!([{"AliasService": "own"}])),
         spec("own", json!([{"TTL": "10s"}, {"TTL": "10s", "DeregisterCriticalServiceAfter": "1h"}])),
     ] {
         bench.apply(Change::RegisterService { spec, replace_checks: false }).unwrap();
     }
     bench.after(SECOND * 59);
-    assert_eq!(bench.ids().0, ["file", "own", "plain"], "the limit is at least a minute");
+    assert_eq!(bench.ids().0, ["file", "own", "plain", "proxy"], "the limit is at least a minute");
     bench.after(SECOND * 60);
-    assert_eq!(bench.ids().0, ["file", "own"]);
+    assert_eq!(bench.ids().0, ["file", "own", "proxy"]);
+}
+
+#[test]
+fn a_removal_request_applies_only_to_its_service_and_only_for_a_minute() {
+    let mut bench = Bench::new();
+    bench.apply(service(&web())).unwrap();
+    bench.now = bench.now + SECOND * 100;
+    for (name, age, expected) in [("other", 0, "another service"), ("web", 61, "a minute old"), ("web", 59, "")] {
+        let instance = lictor_catalog::Service { id: "web".into(), name: name.into(), ..Default::default() };
+        let sent = bench.local.unix_ms(bench.now - SECOND * age);
+        let request = lictor_catalog::Check::removal_request(&instance, sent, Default::default());
+        let refusal = bench.local.remove_on_request(bench.now, &request, &mut bench.effects);
+        bench.obey();
+        assert!(format!("{refusal:?}").contains(expected), "{refusal:?}");
+        assert_eq!((refusal.is_none(), bench.ids().0.is_empty()), (expected.is_empty(), expected.is_empty()));
+    }
 }
 
 #[test]

@@ -316,7 +316,7 @@ const VERBS: &[Verb] = &[
         &[
             Verb::Leaf(
                 "deregister",
-                "Deregisters services from the agent",
+                "Deregisters services from the agent, or from any node",
                 services::deregister::arguments,
                 services::deregister::run,
             ),

@@ -205,4 +205,10 @@ async fn an_instance_is_deregistered_through_another_agent() {
     assert!(services.contains("web-2") && !services.contains("web/1"), "{services}");
     assert_eq!(secure.admin_request("GET", "/v1/health/checks/web", Value::Null).await, "[]");
     until("one instance", async || dig::ports(other.ip, "web").await.filter(|ports| *ports == [2])).await;
+
+    let check = json!({"CheckID": "serfHealth", "Status": "critical"});
+    let failed = json!({"Node": "failed", "Address": "192.0.2.2", "Service": {"Service": "web"}, "Check": check});
+    secure.admin_request("PUT", "/v1/catalog/register", failed).await;
+    let (code, _, warning) = lictor(Some(&other), &["services", "deregister", &token, "-id=web", "-node=failed"]);
+    assert!(code == 0 && warning.contains("If it returns"), "{warning}");
 }

@@ -12,14 +12,15 @@ const KIND: &str = "_deregister";
 
 #[doc(hidden)]
 impl Check {
-    /// The ID is random, so that no other check can occupy it.
-    pub fn removal_request(instance: &Service, id: Uuid) -> Self {
+    /// Its ID has the date, and a random part so that no other check can occupy it.
+    pub fn removal_request(instance: &Service, unix_ms: u64, id: Uuid) -> Self {
         Self {
             node: instance.node.clone(),
-            id: format!("{KIND}:{id}").into(),
+            id: format!("{KIND}:{unix_ms}:{id}").into(),
             name: "Deregistration requested".to_owned(),
             status: Status::Passing,
             service_id: instance.id.clone(),
+            service_name: instance.name.clone(),
             kind: KIND.to_owned(),
             ..Self::default()
         }
@@ -27,6 +28,11 @@ impl Check {
 
     pub fn is_removal_request(&self) -> bool {
         self.kind == KIND && !self.service_id.is_empty()
+    }
+
+    /// The date of a request, in ms since 1970.
+    pub fn removal_requested_ms(&self) -> Option<u64> {
+        self.id.split(':').nth(1)?.parse().ok()
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn remove<H: Host>(
         return write(removal).await;
     }
 
-    let check = Check::removal_request(instance, host.secret());
+    let check = Check::removal_request(instance, host.unix_ms(), host.secret());
     let check_id = check.id.clone();
     let row = Node { name: node.clone(), ..Node::default() };
     let register = Register { node: row, skip_node_update: true, service: None, checks: vec![check] };
@@ -58,7 +58,7 @@ pub(super) async fn remove<H: Host>(
     if reason.is_none() && !has_live_agent(&view.store, node) {
         return write(removal).await;
     }
-    // If this fails, the agent removes the check.
+    // If this fails, the request expires, and the agent removes it.
     write(Command::Deregister(Deregister::Check(node.clone(), check_id))).await;
     Attempt::Done(match reason {
         Some(reason) => Reply::text(409, format!("The agent of node {node:?} keeps instance {id:?}: {reason}")),

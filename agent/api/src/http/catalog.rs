@@ -7,7 +7,7 @@ use crate::call::{Call, Composite, Encoding, Form, Plan, Reply, WanTopic, WriteA
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::query::Origin;
-use lictor_catalog::{Command, Query};
+use lictor_catalog::{Authorizer as _, Command, Query};
 use std::sync::Arc;
 
 pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
@@ -88,8 +88,10 @@ pub(super) fn remove_instance(context: &Context<'_>, call: &Call, id: &str) -> R
         return Ok(Plan::Leader);
     }
     let store = &context.view.store;
-    let missing = || Reply::text(404, format!("Node {node:?} has no instance with the ID {id:?}"));
-    let instance = store.service(&node, &id).ok_or_else(missing)?;
+    let missing =
+        || Reply::text(404, format!("Node {node:?} has no instance with the ID {id:?} that the token may read"));
+    let instance =
+        store.service(&node, &id).filter(|row| context.speaker.may.service_read(&row.name)).ok_or_else(missing)?;
     context.require(Access::Write, Resource::Service, &instance.name)?;
     if instance.id.as_str() == "consul" && store.check(&node, SERF_HEALTH).is_some() {
         return Err(Reply::text(409, "This instance stands for a server: remove that with `lictor force-leave`"));

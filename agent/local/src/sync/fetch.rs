@@ -14,6 +14,12 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 const UNSEEN_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl Sync {
+    /// Whether this is the read that is under way, and not an abandoned one.
+    #[doc(hidden)]
+    pub fn awaits(&self, ticket: SyncTicket) -> bool {
+        self.fetch.is_some_and(|(awaited, _)| awaited == ticket)
+    }
+
     /// Takes the rows of this node, or the reason why they could not be read.
     pub fn fetched(
         &mut self,
@@ -24,7 +30,7 @@ impl Sync {
         rng: &mut Rng,
         effects: &mut Vec<SyncEffect>,
     ) {
-        if self.fetch.is_none_or(|(awaited, _)| awaited != ticket) {
+        if !self.awaits(ticket) {
             return;
         }
         self.fetch = None;

@@ -1,11 +1,14 @@
 //! `services deregister`: by id, or by the definitions in files, at this agent or on any node.
 
 use crate::cli::args::text;
+use crate::cli::client::Client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, maint};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command};
+use lictor_catalog::model::SERF_HEALTH;
 use reqwest::Method;
+use serde_json::Value;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -22,7 +25,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let paths: Vec<PathBuf> = matches.get_many("files").into_iter().flatten().cloned().collect();
     let id = matches.get_one::<String>("id").filter(|id| !id.is_empty());
-    let (ids, stderr) = match (id, paths.is_empty()) {
+    let (ids, mut stderr) = match (id, paths.is_empty()) {
         (None, true) => {
             return Err(CommandError::Usage(
                 "Service deregistration requires at least one file, or -id; see -help".to_owned(),
@@ -46,10 +49,22 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             None => (Method::PUT, format!("/v1/agent/service/deregister/{escaped}"), Vec::new()),
         };
         if let Err(error) = client.send_ok(method, &path, &query, Vec::new()) {
-            let hint = if error.is_not_found() && node.is_none() { maint::nearest_service(&client, &id) } else { None };
+            let may_be_typo = error.is_not_found() && node.is_none() && !error.to_string().contains("-node=");
+            let hint = if may_be_typo { maint::nearest_service(&client, &id) } else { None };
             return Err(CommandError::context(format!("Error deregistering service {id:?}"))(error).hint(hint));
         }
         lines.push_str(&format!("Deregistered service: {id}\n"));
     }
+    if let Some(node) = node.filter(|node| has_failed_agent(&client, node)) {
+        stderr.push_str(&format!(
+            "Warning: the agent of node {node:?} has failed. If it returns, it registers its services again.\n"
+        ));
+    }
     Ok(Output { stderr, ..Output::text(lines) })
+}
+
+/// Also false if the token may not read the node.
+fn has_failed_agent(client: &Client, node: &str) -> bool {
+    let checks = client.get::<Vec<Value>>(&format!("/v1/health/node/{}", client::escape(node)), &[]);
+    checks.unwrap_or_default().iter().any(|check| check["CheckID"] == SERF_HEALTH && check["Status"] == "critical")
 }
