@@ -107,6 +107,11 @@ async fn a_scraper_leaves_room_for_heartbeats_until_a_limit_is_configured() {
     let client = secure.client(4, "client").await;
     let reader = secure.token("scraper", READ_ALL).await;
     let writer = secure.service_token("web").await;
+    // Until some service has been removed, every registration raises the index of the missing ones.
+    secure
+        .admin_request("PUT", "/v1/catalog/register", json!({"Node": "a", "Address": "a", "Service": {"Service": "a"}}))
+        .await;
+    secure.admin_request("PUT", "/v1/catalog/deregister", json!({"Node": "a"})).await;
     let current = index(&secure, &client, &reader, "/v1/health/service/s0?stale").await;
     let mut watchers = Vec::new();
     for service in 0..2000 {
