@@ -64,6 +64,8 @@ const BRIDGE_LEVEL: u32 = 13;
 /// The feature level of [`RestoreCommand::CommitAsSuccessor`].
 #[doc(hidden)]
 pub const SUCCESSOR_LEVEL: u32 = 14;
+/// The feature level from which a minimum prefers live nodes, and protects only instances that can return.
+pub(crate) const LIVENESS_LEVEL: u32 = 14;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;

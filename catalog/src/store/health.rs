@@ -4,10 +4,10 @@ use super::apply::Change;
 use super::key::Key;
 use super::retention::{PoolKey, Row, State};
 use super::{Store, Watch};
-use crate::command::HEALTH_LEVEL;
+use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};
 use crate::health::{Decision, HealthCommand, Settings, Subject, Verdict, is_refusal};
 use crate::mesh::{Kind, Proxy};
-use crate::model::{Check, Service, ServiceKind, Status, folded};
+use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, Status, folded};
 use std::sync::Arc;
 
 /// An instance that fails twice within this log time is flapping.
@@ -31,9 +31,11 @@ fn state_of(check: &Arc<Check>) -> State {
 
 #[doc(hidden)]
 impl Store {
-    /// Whether this instance's service is below its minimum, so that being critical must not deregister it.
+    /// Whether this instance's service is below its minimum and may get it back, so that being critical must not
+    /// deregister it.
     pub fn is_protected(&self, instance: &Service) -> bool {
-        self.retention.row(instance).is_some_and(|row| self.retention.shortfall(&row.pool) > 0)
+        let row = self.retention.row(instance).filter(|row| self.retention.shortfall(&row.pool) > 0);
+        row.is_some_and(|row| self.feature_level < LIVENESS_LEVEL || row.may_return(self.time_ms))
     }
 
     /// As [`Self::is_protected`], for the instance of a check, or for any on its node.
@@ -112,6 +114,16 @@ impl Store {
         {
             self.update_health_settings(row.entry.name(), change);
         }
+        for (key, row) in self.retention.rows.clone() {
+            self.put_row(&key, Some(row), change);
+        }
+    }
+
+    /// Sets the field of a row that is not stored.
+    pub(super) fn with_node_state(&self, Key([node, _]): &Key<2>, row: Row) -> Row {
+        let gossip = self.checks.get(node, &folded(SERF_HEALTH)).filter(|check| check.service_id.is_empty());
+        let has_failed = gossip.is_some_and(|check| check.status == Status::Critical);
+        Row { has_failed_node: has_failed && !row.has_departed() && self.feature_level >= LIVENESS_LEVEL, ..row }
     }
 
     pub(super) fn update_health_settings(&mut self, name: &str, change: &mut Change) {
@@ -238,6 +250,7 @@ impl Store {
     }
 
     fn put_row(&mut self, key: &Key<2>, new: Option<Row>, change: &mut Change) {
+        let new = new.map(|row| self.with_node_state(key, row));
         let old = self.retention.rows.get(key);
         if old == new.as_ref() {
             return;

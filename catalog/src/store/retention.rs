@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 /// Log time from an instance's failure to the end of its retention, unless monitors reach it.
 const RETENTION_MS: u64 = 10 * 60 * 1000;
+/// Log time from an instance's failure to the end of its protection from deregistration.
+const PROTECTION_MS: u64 = 24 * 3600 * 1000;
 
 /// The instances that one minimum applies to: those of a service, or their proxies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,10 +46,13 @@ pub(super) struct Row {
     pub(super) is_expired: bool,
     /// Since when it is retained.
     pub(super) retained: Option<Index>,
+    /// Follows from the checks of its node, so it is not stored.
+    #[serde(skip)]
+    pub(super) has_failed_node: bool,
 }
 
-/// The highest is retained first: one with a warning, then a flapping one, then the latest to fail.
-type Rank = (bool, bool, Option<u64>);
+/// The highest is retained first: one on a live node, one with a warning, a flapping one, then the latest to fail.
+type Rank = (bool, bool, bool, Option<u64>);
 
 impl Row {
     /// Whether it fails, but has passed before and may still be able to serve.
@@ -59,7 +64,13 @@ impl Row {
     fn rank(&self) -> Option<Rank> {
         let is_eligible =
             self.may_serve() && self.reachability.map_or(!self.is_expired, |status| status == Status::Passing);
-        is_eligible.then_some((self.state == State::Warning, self.is_flapping, self.failed_ms))
+        is_eligible.then_some((!self.has_failed_node, self.state == State::Warning, self.is_flapping, self.failed_ms))
+    }
+
+    /// Whether nothing shows that it is gone for good, at this log time.
+    pub(super) fn may_return(&self, now_ms: u64) -> bool {
+        let is_recent = self.failed_ms.is_none_or(|ms| now_ms.saturating_sub(ms) < PROTECTION_MS);
+        self.state != State::Closed && self.reachability != Some(Status::Critical) && is_recent
     }
 
     pub(super) const fn has_departed(&self) -> bool {

@@ -372,7 +372,13 @@ pub(super) static TABLES: &[Table] = &[
         header: &[],
         len: |store| store.retention.rows.len(),
         encode: |store| entries(&store.retention.rows, |out, key, row| encode(out, &(&key.0, row))),
-        decode: |store, rows| each(rows, |(key, row)| store.retention.set(&super::key::Key(key), Some(row))),
+        decode: |store, rows| {
+            each(rows, |(key, row)| {
+                let key = super::key::Key(key);
+                let row = store.with_node_state(&key, row);
+                store.retention.set(&key, Some(row));
+            })
+        },
         on_restore: Some(|store, live| store.retention.carry_over(time_shift(store.time_ms, live.time_ms))),
     },
     Table {

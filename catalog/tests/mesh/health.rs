@@ -1,7 +1,7 @@
 //! Minimums of instances, the verdicts of monitors, and session checks.
 
 use super::*;
-use lictor_catalog::command::HEALTH_LEVEL;
+use lictor_catalog::command::{FEATURE_LEVEL, HEALTH_LEVEL};
 use lictor_catalog::health::{Decision, HealthCommand};
 use lictor_catalog::model::CheckDefinition;
 use lictor_catalog::store::PartHistory;
@@ -129,6 +129,42 @@ fn flapping_instances_and_recent_failures_are_preferred_until_they_expire() {
     later.apply(later.verdict("1", Decision::Unknown));
     assert_eq!((later.retained().len(), later.0.retention_expiry(u64::MAX)), (0, None));
     assert!(matches!(Mesh::new().restore(&mesh.0), Outcome::Refused(Refusal::Level { .. })));
+}
+
+#[test]
+fn an_instance_on_a_live_node_is_preferred_from_level_14_on() {
+    let mut mesh = Mesh::with_minimum("50%", 2);
+    let gossip = |status| Check { id: "serfHealth".into(), status, ..Check::default() };
+    mesh.report(0, Status::Critical, DEPENDENCY);
+    mesh.wait(5);
+    mesh.on_node(1, None, gossip(Status::Critical));
+    assert_eq!(mesh.retained(), "1");
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    assert_eq!(mesh.retained(), "0");
+    assert_eq!(mesh.restored(), mesh.0);
+    assert_eq!(mesh.restore(&mesh.0.to_backup()), Outcome::Done);
+    assert_eq!(mesh.retained(), "0");
+    // It may only be cut off from gossip.
+    mesh.report(0, Status::Critical, REFUSED);
+    assert_eq!(mesh.retained(), "1");
+    mesh.apply(Command::Deregister(Deregister::Node("1".into())));
+    assert_eq!(mesh.restored(), mesh.0);
+}
+
+#[test]
+fn only_instances_that_may_return_are_protected_from_level_14_on() {
+    let mut mesh = Mesh::with_minimum("100%", 3);
+    let protected = |mesh: &Mesh| ["0", "1", "2"].map(|node| mesh.0.is_protected(mesh.0.service(node, "web").unwrap()));
+    for (node, output) in [DEPENDENCY, REFUSED, DEPENDENCY].into_iter().enumerate() {
+        mesh.report(node, Status::Critical, output);
+    }
+    mesh.apply(mesh.verdict("2", Decision::Status(Status::Critical, String::new())));
+    assert_eq!(protected(&mesh), [true; 3]);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    mesh.wait(23 * 3600);
+    assert_eq!(protected(&mesh), [true, false, false]);
+    mesh.wait(3600);
+    assert_eq!(protected(&mesh), [false; 3]);
 }
 
 #[test]
