@@ -180,6 +180,11 @@ fn one_isolated_monitor_changes_nothing_and_a_majority_does() {
         world.run(60 * SECOND);
         world.assert_steady();
         assert_eq!(world.offered().len(), 6);
+        // Without monitors, no verdict on an address lasts.
+        for node in monitors {
+            world.process(node).unwrap().host.state.monitoring().configure(MonitorConfig::default());
+        }
+        assert!(world.run_until(90 * SECOND, |world| world.offered().len() == 7));
     });
 }
 

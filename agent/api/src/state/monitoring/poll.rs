@@ -145,17 +145,14 @@ impl Poll {
                     (2 * votes.filter(is_overdue).count() > voters && !is_protected).then_some(Decision::Deregister)
                 }
             }
-            Some(_ignored) => {
+            // A verdict on an address lasts only while monitors renew it, or gossip agrees.
+            undecided => {
+                let has_expired = undecided.is_some() || (self.is_reachability() && self.is_stalled(now));
                 let is_confirmed = |status: &Status| {
                     *status == Status::Critical
                         && store.check(&check.node, SERF_HEALTH).is_some_and(|gossip| gossip.status == *status)
                 };
-                return recorded.filter(|status| !is_confirmed(status)).map(|_| Decision::Unknown);
-            }
-            // A failing instance stays retained only while monitors reach it.
-            None => {
-                return (self.is_reachability() && recorded == Some(Status::Passing) && self.is_stalled(now))
-                    .then_some(Decision::Unknown);
+                return recorded.filter(|status| has_expired && !is_confirmed(status)).map(|_| Decision::Unknown);
             }
         };
         self.decided = now;
