@@ -4,6 +4,7 @@ use super::ConfigError;
 use super::settings::Settings;
 use ipnet::IpNet;
 use lictor_catalog::model::Secret;
+use lictor_local::checks::database::Database;
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
@@ -14,6 +15,7 @@ const THRESHOLD_MAX: u64 = 1000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MonitorConfig {
     allow: Vec<(IpNet, RangeInclusive<u16>)>,
+    logins: Vec<Database>,
     token: Secret,
     thresholds: (u32, u32),
 }
@@ -24,9 +26,16 @@ impl MonitorConfig {
         let entry = |text: &String| {
             parse(text).map_or_else(|| settings.refuse("monitor.allow", format!("{text:?} {help}")), Ok)
         };
+        let login = |url: &String| match Database::parse(url) {
+            Ok(Some(login)) if login.has_password() => Ok(login),
+            _ => {
+                settings.refuse("monitor.logins", "write each as redis://[user]:password@host[:port], percent-encoded")
+            }
+        };
         let threshold = |key| settings.number(key, 0, 0, THRESHOLD_MAX).map(|count| count as u32);
         Ok(Self {
             allow: settings.texts("monitor.allow").iter().map(entry).collect::<Result<_, _>>()?,
+            logins: settings.texts("monitor.logins").iter().map(login).collect::<Result<_, _>>()?,
             token: settings.secret(&["acl.tokens.monitor"]),
             thresholds: (threshold("monitor.passing_threshold")?, threshold("monitor.critical_threshold")?),
         })
@@ -40,6 +49,11 @@ impl MonitorConfig {
 
     pub const fn is_enabled(&self) -> bool {
         !self.allow.is_empty()
+    }
+
+    #[doc(hidden)]
+    pub fn logins(&self) -> &[Database] {
+        &self.logins
     }
 
     /// `acl.tokens.monitor`

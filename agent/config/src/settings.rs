@@ -16,7 +16,8 @@ pub(crate) struct Settings<'a>(pub(super) &'a Raw);
 impl Settings<'_> {
     pub(super) fn refuse<T>(&self, path: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
         let value = self.0.get(path).map_or(Value::Null, |leaf| leaf.value.clone());
-        let is_secret = path == "encrypt" || (path == "connect.ca_config" && (value.is_object() || value.is_array()));
+        let is_secret = ["encrypt", "monitor.logins"].contains(&path)
+            || (path == "connect.ca_config" && (value.is_object() || value.is_array()));
         let value = if is_secret { "(hidden)".to_owned() } else { super::debug::redacted(path, value).to_string() };
         Err(ConfigError::Value { file: self.0.source(path), key: path.to_owned(), value, problem: problem.into() })
     }

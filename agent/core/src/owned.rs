@@ -363,7 +363,7 @@ impl LocalRegistry {
     }
 
     pub(crate) fn conditions(&self) -> Vec<lictor_catalog::model::Condition> {
-        self.sync.conditions().into_iter().chain(self.local.condition()).collect()
+        self.sync.conditions().into_iter().chain(self.local.conditions()).collect()
     }
 
     pub(crate) fn protect(&mut self, services: &[ServiceId]) {

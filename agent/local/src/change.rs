@@ -95,4 +95,6 @@ pub enum Refused {
     NoSidecarPort(u16, u16),
     #[error("no port provided for sidecar_service and auto-assignment disabled in config")]
     SidecarPortsDisabled,
+    #[error("Invalid check: {0}")]
+    InvalidCheck(String),
 }

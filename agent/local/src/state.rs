@@ -417,8 +417,8 @@ impl Local {
     }
 
     #[doc(hidden)]
-    pub fn condition(&self) -> Option<lictor_catalog::model::Condition> {
-        self.scheduler.condition()
+    pub fn conditions(&self) -> impl Iterator<Item = lictor_catalog::model::Condition> + use<> {
+        self.scheduler.conditions()
     }
 
     /// Number of checks that are flapping.

@@ -73,13 +73,22 @@ impl Local {
         Ok(())
     }
 
+    /// Whether a client may register a check.
+    fn validate_definition(&self, spec: &CheckSpec) -> Result<(), Refused> {
+        if spec.id.belongs_to_other(&spec.service_id) {
+            return Err(Refused::InvalidCheck(format!("the ID {:?} is reserved for another instance", &*spec.id)));
+        }
+        spec.kind.ensure_known_scheme().map_err(|invalid| Refused::InvalidCheck(invalid.to_string()))?;
+        self.ensure_runnable(spec, Origin::Api)
+    }
+
     fn validate_service(
         &self,
         spec: &ServiceSpec,
         replace_checks: bool,
         is_sidecar: bool,
     ) -> Result<ChangePlan, Refused> {
-        spec.checks.iter().try_for_each(|check| self.ensure_runnable(check, Origin::Api))?;
+        spec.checks.iter().try_for_each(|check| self.validate_definition(check))?;
         let key = spec.service.id.folded();
         let fresh: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
         let dropped: Vec<Key> = match replace_checks {
@@ -101,7 +110,7 @@ impl Local {
     }
 
     fn validate_check(&self, spec: &CheckSpec) -> Result<ChangePlan, Refused> {
-        self.ensure_runnable(spec, Origin::Api)?;
+        self.validate_definition(spec)?;
         if !spec.service_id.is_empty() && !self.service_expected(&spec.service_id.folded()) {
             return Err(Refused::NoSuchServiceForCheck(spec.service_id.to_string()));
         }

@@ -68,7 +68,9 @@ pub struct ConnectOptions {
 pub enum DefinitionError {
     #[error("the service definition is invalid: {}", .0.to_string().trim_end())]
     Invalid(#[from] SpecError),
-    #[error("-check={0}: write an http:// or https:// URL, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], or none")]
+    #[error(
+        "-check={0}: write an http:// or https:// URL, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], a postgres://, redis:// or mysql:// URL, or none"
+    )]
     Check(String),
     #[error("the address {0:?} is no IP address or host name; give the port in -port")]
     Address(String),
@@ -170,9 +172,9 @@ fn check(url: &str, interval: Duration) -> Result<Value, DefinitionError> {
     let (kind, target) = match url.split_once("://") {
         Some(("http" | "https", rest)) if !rest.is_empty() && url.parse::<http::Uri>().is_ok() => ("HTTP", url),
         Some(("tcp", target)) if has_port(target) => ("TCP", target),
-        Some(("postgres" | "postgresql" | "redis" | "rediss", _)) => ("TCP", url),
+        Some(("postgres" | "postgresql" | "redis" | "rediss" | "mysql" | "mariadb", _)) => ("TCP", url),
         Some(("grpc", target)) if target.split('/').next().is_some_and(has_port) => ("GRPC", target),
-        _ => return Err(DefinitionError::Check(url.to_owned())),
+        _ => return Err(DefinitionError::Check(lictor_base::redact::url(url))),
     };
     Ok(json!({kind: target, "Interval": format_duration(interval), "Timeout": CHECK_TIMEOUT}))
 }

@@ -80,7 +80,7 @@ impl Net {
             | Probe::Udp { address, timeout }
             | Probe::Grpc { address, timeout, .. }
             | Probe::H2ping { address, timeout, .. } => (address, *timeout),
-            Probe::Expect { probe, .. } => return self.probe(probe),
+            Probe::Expect { probe, .. } | Probe::Login { probe, .. } => return self.probe(probe),
             Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
             Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } => {

@@ -9,7 +9,7 @@ mod target;
 pub(crate) use settings::Settings;
 pub use target::{Subject, Target, TargetBasis, Test};
 
-use crate::model::{Check, CheckDefinition, Index, NodeName, Service, Status, folded};
+use crate::model::{Check, CheckDefinition, CheckId, Index, NodeName, Service, Status, folded};
 use crate::query::Instance;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -89,6 +89,17 @@ impl Check {
     #[doc(hidden)]
     pub fn is_reachability(&self) -> bool {
         self.kind == REACHABLE && folded(&self.id) == folded(&format!("{REACHABLE}:{}", self.service_id))
+    }
+}
+
+impl CheckId {
+    /// Whether lictor derives it from the ID of an instance other than this one.
+    #[doc(hidden)]
+    pub fn belongs_to_other(&self, service_id: &str) -> bool {
+        let id = folded(self);
+        let Some((prefix, instance)) = id.split_once(':') else { return false };
+        let is_derived = [MARKER, REACHABLE].contains(&prefix) || Self::from(&*id).is_maintenance();
+        is_derived && instance != &*folded(service_id)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A service's settings, from the `Meta` of its `service-defaults`.
 
-use crate::mesh::Invalid;
+use crate::mesh::{ConfigEntry, Invalid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -17,13 +17,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn parse(meta: &BTreeMap<String, String>) -> Result<Self, Invalid> {
-        let is_similar = |key: &&String| {
-            let key = key.to_ascii_lowercase().replace('_', "-");
-            key.starts_with("lictor-min-av") || key == PROBE
-        };
-        if let Some(key) = meta.keys().filter(|key| ![MINIMUM, PROBE].contains(&key.as_str())).find(is_similar) {
-            return Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM} or {PROBE}")));
-        }
+        refuse_misspelt(meta, |key| key.starts_with("lictor-min-av") || key == PROBE)?;
         let text = meta.get(MINIMUM).map_or("0", String::as_str);
         let (number, is_percent) = text.strip_suffix('%').map_or((text, false), |number| (number, true));
         let minimum = number.parse().ok().filter(|minimum| !is_percent || *minimum <= 100).ok_or_else(|| {
@@ -40,4 +34,24 @@ impl Settings {
         let minimum = self.minimum as usize;
         if self.is_percent { (instances * minimum).div_ceil(100) } else { minimum.min(instances) }
     }
+}
+
+impl ConfigEntry {
+    /// Refuses every unknown setting. Only for new writes, since released levels apply entries that have some.
+    ///
+    /// # Errors
+    /// With the key.
+    #[doc(hidden)]
+    pub fn ensure_known_settings(&self) -> Result<(), Invalid> {
+        let Self::ServiceDefaults(entry) = self else { return Ok(()) };
+        // Keys with a colon hold the entry's own newer fields.
+        refuse_misspelt(&entry.meta, |key| key.starts_with("lictor-") && !key.contains(':'))
+    }
+}
+
+/// `is_similar` gets each other key in lower case, and with dashes for underscores.
+fn refuse_misspelt(meta: &BTreeMap<String, String>, is_similar: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+    let mut others = meta.keys().filter(|key| ![MINIMUM, PROBE].contains(&key.as_str()));
+    let misspelt = others.find(|key| is_similar(&key.to_ascii_lowercase().replace('_', "-")));
+    misspelt.map_or(Ok(()), |key| Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM} or {PROBE}"))))
 }

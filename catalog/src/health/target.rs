@@ -147,6 +147,11 @@ impl Store {
         self.retention.first_verdict.0 > 0
     }
 
+    /// Whether monitors set the status of this check of an external node.
+    pub fn is_monitored(&self, check: &Check) -> bool {
+        self.has_had_monitors() && self.target(&check.node, Subject::Check(check.id.clone())).is_some()
+    }
+
     pub fn targets_on(&self, node: &str) -> Vec<Target> {
         let Some(node) = self.node(node) else { return Vec::new() };
         let mut subjects = Vec::new();

@@ -179,6 +179,8 @@ kinds! {
         "Check that the gossip port is open between all agents for TCP and UDP. Agents that still reach a server keep their services and sessions, and the others are marked as failed.";
     ConnectionLimit "connection-limit" Warning "HTTP connections refused"
         "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` and run `lictor reload`. Once it is set, it also counts the connections of blocking queries.";
+    ChecksDelayed "checks-delayed" Warning "Checks wait for their turn"
+        "Too many runs last until their timeout. Remove the checks of silent targets, or shorten their timeouts. More than three monitors share the targets.";
 }
 
 #[cfg(test)]

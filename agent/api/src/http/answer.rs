@@ -299,6 +299,7 @@ pub fn local_reply(result: Result<(), Refused>) -> Reply {
             let status = match &refused {
                 Refused::UnknownService(_) | Refused::UnknownCheck(_) | Refused::NoSuchServiceForCheck(_) => 404,
                 Refused::DrainRefused(refusal) => return refused_write(refusal),
+                Refused::InvalidCheck(_) => 400,
                 Refused::InMaintenance(_) => 409,
                 Refused::Busy(_) => 429,
                 Refused::NotTtl(_)

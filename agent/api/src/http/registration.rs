@@ -46,12 +46,16 @@ pub enum Bad {
     Protocol(#[from] lictor_local::checks::protocol::InvalidProtocol),
     #[error("Invalid check: the Type {0:?} is reserved")]
     Reserved(String),
+    #[error("Invalid check: the ID {0:?} is reserved for another instance")]
+    ReservedId(String),
 }
 
 impl From<Bad> for Reply {
     fn from(bad: Bad) -> Self {
         let status = match &bad {
-            Bad::Field(_) | Bad::Kind(_) | Bad::Status | Bad::Protocol(_) | Bad::Reserved(_) => 400,
+            Bad::Field(_) | Bad::Kind(_) | Bad::Status | Bad::Protocol(_) | Bad::Reserved(_) | Bad::ReservedId(_) => {
+                400
+            }
             Bad::NoNode
             | Bad::NoAddress
             | Bad::NodeId(_)
@@ -70,9 +74,12 @@ impl From<Bad> for Reply {
 pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Result<Register, Reply> {
     let object = Object::of(body).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
-    let register = read_register(&object)?;
-    // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
+    let mut register = read_register(&object)?;
     let store = &context.view.store;
+    for (check, given) in register.checks.iter_mut().zip(checks_in(&object).map_err(decode_error)?) {
+        keep_verdict(store, &given, check);
+    }
+    // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
     if context.view.leading
         && let Err(unknown) = known_services(store, &register)
         && Command::Register(Box::new(register.clone())).permit(store, &context.speaker.may).is_ok()
@@ -80,6 +87,18 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
         return Err(unknown.into());
     }
     Ok(register)
+}
+
+/// Gives a check without a `Status` the one that monitors have found for the same definition.
+pub(super) fn keep_verdict(store: &Store, given: &Object<'_>, check: &mut Check) {
+    let is_unchanged = |stored: &Check| stored.definition == check.definition && stored.service_id == check.service_id;
+    if given.string("Status").is_ok_and(|status| status.is_empty())
+        && let Some(stored) = store.check(&check.node, &check.id).filter(|stored| is_unchanged(stored))
+        && store.is_monitored(stored)
+    {
+        check.status = stored.status;
+        check.output.clone_from(&stored.output);
+    }
 }
 
 /// Validates a registration and fills in its defaults, whichever port it came by.
@@ -131,11 +150,14 @@ fn read_deregister(object: &Object<'_>) -> Result<Deregister, Bad> {
     })
 }
 
+fn checks_in<'a>(object: &Object<'a>) -> Result<Vec<Object<'a>>, BadField> {
+    Ok(object.object("Check")?.into_iter().chain(object.objects("Checks")?).collect())
+}
+
 fn read_register(object: &Object<'_>) -> Result<Register, Bad> {
     let skip_node_update = object.boolean("SkipNodeUpdate")?;
     let service = object.object("Service")?;
-    let mut checks: Vec<Object<'_>> = object.object("Check")?.into_iter().collect();
-    checks.extend(object.objects("Checks")?);
+    let checks = checks_in(object)?;
     // Decode everything before validating anything, so that a body of the wrong shape is always answered with 400.
     let node = read_node(object, "NodeMeta")?;
     let service = service.map(|service| read_service(&service)).transpose()?;
@@ -263,6 +285,9 @@ pub(super) fn complete_check(check: Check, node: &NodeName) -> Result<Check, Bad
         let id = if check.id.is_empty() { CheckId::from(check.name.as_str()) } else { check.id };
         if id.is_empty() {
             return Err(Bad::NoCheckName);
+        }
+        if id.belongs_to_other(&check.service_id) {
+            return Err(Bad::ReservedId(id.to_string()));
         }
         return Ok(Check { id, node: node.clone(), ..check });
     }

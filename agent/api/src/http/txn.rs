@@ -157,7 +157,7 @@ fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, OperationErr
     } else if let Some(op) = object.object("Service")? {
         service_operation(&op)
     } else if let Some(op) = object.object("Check")? {
-        check_operation(&op)
+        check_operation(context, &op)
     } else {
         Err(ValidationError::Empty.into())
     }
@@ -272,7 +272,7 @@ fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     })
 }
 
-fn check_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
+fn check_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, OperationError> {
     let row = row(op, "Check")?;
     let verb = verb(op, &row, "check")?;
     let check = registration::read_check(&row)?;
@@ -283,7 +283,9 @@ fn check_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {
-            TxnOp::Put(TxnPut::Check(Box::new(registration::complete_check(check, &node.into())?)), index)
+            let mut check = registration::complete_check(check, &node.into())?;
+            registration::keep_verdict(&context.view.store, &row, &mut check);
+            TxnOp::Put(TxnPut::Check(Box::new(check)), index)
         }
         Verb::Remove(index) => TxnOp::Remove(Deregister::Check(node.into(), id.into()), index),
     })

@@ -7,12 +7,12 @@ use crate::rpc::monitor::{MONITOR, Report, Response};
 use crate::state::State;
 use crate::state::monitoring::Worker;
 use crate::{forward, rpc};
-use futures_util::future::{FutureExt as _, join};
+use futures_util::future::{FutureExt as _, abortable, join};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::MonitorConfig;
 use lictor_local::checks::{Outcome, Probe, Start};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +43,19 @@ pub async fn run<H: Host, F: Future<Output = Outcome>>(
 
 async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, probe: impl Fn(Probe) -> F) {
     let mut running = FuturesUnordered::new();
+    let mut handles = BTreeMap::new();
     loop {
         let starts = state.monitoring().worker().checks.start_due(host.now(), 0);
-        running.extend(
-            starts.into_iter().map(|Start { run, probe: one, .. }| probe(one).map(move |outcome| (run, outcome))),
-        );
+        for Start { run, probe: one, .. } in starts {
+            let (outcome, handle) = abortable(probe(one));
+            handles.insert(run, handle);
+            running.push(outcome.map(move |outcome| (run, outcome.unwrap_or(Outcome::Stopped))));
+        }
+        let cancelled = std::mem::take(&mut state.monitoring().worker().cancelled);
+        cancelled.iter().filter_map(|run| handles.get(run)).for_each(|handle| handle.abort());
         let collect = async {
             while let Some((run, outcome)) = running.next().await {
+                handles.remove(&run);
                 state.monitoring().worker().finish(run, outcome, host.now());
             }
             std::future::pending::<()>().await;
@@ -87,7 +93,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
         let token = refusal
             .iter()
             .map(|cause| Condition::new(ConditionKind::MonitorToken, format!("acl.tokens.monitor: {cause}")));
-        state.conditions().set(Source::Monitor, token.chain(worker().checks.condition()), host.now());
+        state.conditions().set(Source::Monitor, token.chain(worker().checks.conditions()), host.now());
         while host.now() < next {
             sleep(host, TICK).await;
             if is_accepted && worker().is_urgent() {

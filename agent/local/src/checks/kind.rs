@@ -1,8 +1,9 @@
 //! What a check does: exactly one kind, found from the fields that are set.
 
+use super::database::Database;
 use super::http::HttpCheck;
 use super::probe::{Outcome, Probe, Verdict};
-use super::protocol::{Database, InvalidProtocol, Pattern, without_credentials};
+use super::protocol::{InvalidProtocol, Pattern, ensure_known_scheme, without_credentials};
 use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
@@ -116,7 +117,10 @@ impl Kind {
     /// Adds `expect`, unless it is empty, and validates the protocol of a TCP check.
     pub(super) fn with_expect(self, pattern: String) -> Result<Self, InvalidProtocol> {
         let can_expect = match &self {
-            Self::Tcp(check) => Database::parse(&check.address)?.is_none(),
+            Self::Tcp(check) => match Database::parse(&check.address)? {
+                Some(database) if check.use_tls && !database.supports_tls() => return Err(InvalidProtocol::Tls),
+                database => database.is_none(),
+            },
             other => matches!(other, Self::Http(_)),
         };
         if pattern.is_empty() {
@@ -127,6 +131,15 @@ impl Kind {
         }
         Pattern::new(&pattern)?;
         Ok(Self::Expect { check: Box::new(self), pattern })
+    }
+
+    /// For new registrations only: a stored check or a file with such a mistake must not stop an agent.
+    pub(crate) fn ensure_known_scheme(&self) -> Result<(), InvalidProtocol> {
+        match self {
+            Self::Tcp(check) => ensure_known_scheme(&check.address),
+            Self::Expect { check, .. } => check.ensure_known_scheme(),
+            _ => Ok(()),
+        }
     }
 
     /// The name of the kind, as a check's field `Type` shows it.
@@ -152,6 +165,7 @@ impl Kind {
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
             Self::Expect { check, .. } => return check.definition_problem(),
+            Self::Tcp(_) if self.ensure_known_scheme().is_err() => return Some("its URL has an unknown scheme"),
             Self::Tcp(check) if matches!(Database::parse(&check.address), Ok(Some(_))) => return None,
             Self::Tcp(check) => (None, Some(&*check.address)),
             Self::Udp(check) => (None, Some(&*check.address)),
@@ -358,7 +372,12 @@ mod tests {
     #[test]
     fn no_probe_gets_the_password_in_its_address() {
         for field in ["TCP", "UDP", "GRPC", "H2PING"] {
-            for address in ["mysql://app:sword/fish@db:3306", "app:sword/fish@db:1", "Server=db;Password=sword"] {
+            for address in [
+                "amqp://app:sword/fish@db:1",
+                "redis://:sword@cache",
+                "app:sword/fish@db:1",
+                "Server=db;Password=sword",
+            ] {
                 let probe = kind(&json!({field: address})).probe(Duration::ZERO, 0).unwrap();
                 assert!(!format!("{probe:?}").contains("sword"), "{probe:?}");
             }

@@ -5,6 +5,7 @@
 
 pub mod alias;
 mod capture;
+pub mod database;
 mod flaps;
 mod http;
 mod kind;
@@ -12,6 +13,7 @@ pub mod monitored;
 mod placement;
 mod probe;
 pub mod protocol;
+mod queue;
 mod schedule;
 mod script;
 mod spec;

@@ -1,9 +1,10 @@
 //! The checks that a monitor runs for the catalog's targets.
 
-use super::protocol::InvalidProtocol;
+use super::database::Database;
+use super::protocol::{InvalidProtocol, ensure_known_scheme};
 use super::{CheckSpec, HttpCheck, Kind, TcpCheck, TlsOptions, UdpCheck, host_and_port};
 use lictor_catalog::health::{EXTRA_HEADER, Test};
-use lictor_catalog::model::{CheckDefinition, ServiceId};
+use lictor_catalog::model::CheckDefinition;
 use serde_json::Value;
 
 /// The first kind that a definition names. It is never a script.
@@ -23,6 +24,10 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
             tls,
         })
     } else if !tcp.is_empty() {
+        ensure_known_scheme(&tcp)?;
+        if Database::parse(&tcp)?.is_some_and(|database| database.has_password()) {
+            return Err(InvalidProtocol::PublishedPassword);
+        }
         Kind::Tcp(TcpCheck { address: tcp, use_tls: definition.tcp_use_tls, tls })
     } else if !grpc.is_empty() {
         Kind::Grpc { target: grpc, use_tls: definition.grpc_use_tls, tls }
@@ -34,7 +39,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     kind.with_expect(text("Expect"))
 }
 
-/// Without thresholds. The error is why monitors do not run it.
+/// Without thresholds. `name` is `NODE/CHECK`. The error is why monitors do not run it.
 pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
     let kind = match test {
         Test::Ping(host) => Kind::Ping(host.clone()),
@@ -48,7 +53,8 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
         id: name.into(),
         name: String::new(),
         notes: String::new(),
-        service_id: ServiceId::default(),
+        // Runs are charged to it, and a monitor is not told the service.
+        service_id: name.split_once('/').map_or(name, |(node, _)| node).into(),
         status: None,
         token: String::new(),
         kind,

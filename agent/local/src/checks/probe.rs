@@ -77,6 +77,11 @@ pub enum Probe {
         host: String,
         timeout: Duration,
     },
+    /// The TCP probe of a database, with the URL that has its password.
+    Login {
+        probe: Box<Self>,
+        url: Secret,
+    },
 }
 
 /// The result of a probe.
@@ -104,6 +109,8 @@ pub enum Outcome {
     Forbidden(String),
     /// The outcome of a probe whose peer has a certificate that expires within so many days.
     Expiring { outcome: Box<Self>, days: u64 },
+    /// A database serves, but has denied this to the check.
+    Denied(String),
 }
 
 /// What an outcome means.

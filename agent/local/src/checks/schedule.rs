@@ -7,6 +7,7 @@
 
 use super::kind::Kind;
 use super::probe::{Outcome, Probe};
+use super::queue::{Holder, Queue};
 use super::spec::CheckSpec;
 use super::threshold::Thresholds;
 use lictor_base::time::Instant;
@@ -25,6 +26,11 @@ const BATCH_WINDOW: Duration = Duration::from_millis(25);
 /// other.
 const SCRIPTS_MAX: usize = 128;
 const SOCKETS_MAX: usize = 512;
+/// A run that takes longer makes its check [slow](Holder::Slow), for a multiple of its duration.
+const QUICK_RUN_MAX: Duration = Duration::from_secs(1);
+const SLOW_FACTOR: u32 = 10;
+/// A check that waits this long for a place is reported.
+const DELAY_MAX: Duration = Duration::from_secs(10);
 /// Delay after a run for which the agent lacked a resource, unless the check's interval is shorter.
 const RESOURCE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often servers are asked for the checks that an alias of another node follows.
@@ -56,7 +62,7 @@ pub struct CheckResult {
 pub struct Checks {
     scheduled: BTreeMap<Arc<str>, ScheduledCheck>,
     /// Indexed by [`pool_of`].
-    pools: [Pool; 2],
+    pools: [Queue; 2],
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
     running: BTreeMap<Run, ActiveRun>,
     ttl_deadlines: BTreeSet<(Instant, Arc<str>)>,
@@ -73,6 +79,14 @@ struct ScheduledCheck {
     spec: Arc<CheckSpec>,
     thresholds: Thresholds,
     phase: Phase,
+    /// `None` until its first run has ended.
+    slow_until: Option<Instant>,
+}
+
+impl ScheduledCheck {
+    fn holders(&self) -> [Holder; 2] {
+        [Holder::Subject(self.spec.service_id.folded()), Holder::Slow]
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,13 +105,8 @@ enum Phase {
 struct ActiveRun {
     key: Arc<str>,
     pool: usize,
-}
-
-/// Checks that share a limit on concurrent runs: those that use a socket, or those that start a process.
-#[derive(Debug, Default)]
-struct Pool {
-    due: BTreeSet<(Instant, Arc<str>)>,
-    running: usize,
+    holders: Vec<Holder>,
+    started: Instant,
 }
 
 /// The index of the pool: 0 for checks that use a socket, 1 for those that start a process.
@@ -128,14 +137,14 @@ impl Checks {
             Kind::Alias { node, .. } if node.is_empty() => Phase::Idle,
             _ if self.running.values().any(|running| running.key == *key) => Phase::Blocked,
             kind => {
-                self.pools[pool_of(kind)].due.insert((now, Arc::clone(key)));
+                self.pools[pool_of(kind)].insert((now, Arc::clone(key)));
                 Phase::Due(now)
             }
         };
         let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
         thresholds.start_from(spec.status.unwrap_or_default());
-        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, thresholds, phase });
+        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, thresholds, phase, slow_until: None });
         stop
     }
 
@@ -154,9 +163,22 @@ impl Checks {
         }
     }
 
-    /// The condition for the checked certificate that expires first, if that is soon.
     #[doc(hidden)]
-    pub fn condition(&self) -> Option<Condition> {
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> + use<> {
+        self.certificate_condition().into_iter().chain(self.delay_condition())
+    }
+
+    /// Names the subject with the longest wait, as the check changes all the time.
+    fn delay_condition(&self) -> Option<Condition> {
+        let firsts = self.pools.iter().flat_map(|pool| pool.first_waiting().into_iter().chain(pool.first()));
+        let (_, key) = firsts.min().filter(|(due, _)| self.window_start.since(*due) > DELAY_MAX)?;
+        let subject = Some(&*self.scheduled.get(key)?.spec.service_id).filter(|subject| !subject.is_empty());
+        let subject = subject.map_or_else(|| "this node".to_owned(), |subject| format!("{subject:?}"));
+        Some(Condition::new(ConditionKind::ChecksDelayed, format!("checks of {subject} wait for other runs to end")))
+    }
+
+    /// The condition for the checked certificate that expires first, if that is soon.
+    fn certificate_condition(&self) -> Option<Condition> {
         let (key, days) = self.expiring_certificates.iter().min_by_key(|(_, days)| **days)?;
         let id = &*self.scheduled.get(key)?.spec.id;
         let expiry = if *days == 0 { "has expired".to_owned() } else { format!("expires within {days} d") };
@@ -183,7 +205,7 @@ impl Checks {
         self.expiring_certificates.remove(key);
         match check.phase {
             Phase::Due(at) => {
-                self.pools[pool_of(&check.spec.kind)].due.remove(&(at, Arc::from(key)));
+                self.pools[pool_of(&check.spec.kind)].remove(&(at, Arc::from(key)), &check.holders());
                 None
             }
             Phase::AwaitingUpdate(at) => {
@@ -211,8 +233,8 @@ impl Checks {
 
     /// A run has ended. Returns its result if that takes effect; late outcomes of removed checks do not.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome) -> Option<CheckResult> {
-        let ActiveRun { key, pool } = self.running.remove(&run)?;
-        self.pools[pool].running -= 1;
+        let ActiveRun { key, pool, holders, started } = self.running.remove(&run)?;
+        self.pools[pool].finish(&holders);
         let check = self.scheduled.get_mut(&key)?;
         let lacking = if let Outcome::Lacking(what) = outcome { Some(what) } else { None };
         let interval = match check.spec.kind {
@@ -227,10 +249,12 @@ impl Checks {
             Phase::Running(_) | Phase::Due(_) | Phase::AwaitingUpdate(_) | Phase::Idle => return None,
         };
         check.phase = Phase::Due(next);
-        self.pools[pool_of(&check.spec.kind)].due.insert((next, Arc::clone(&key)));
+        self.pools[pool_of(&check.spec.kind)].insert((next, Arc::clone(&key)));
         if !is_current {
             return None;
         }
+        let slow_time = Some(now.since(started)).filter(|duration| *duration > QUICK_RUN_MAX).unwrap_or_default();
+        check.slow_until = check.slow_until.max(Some(now + slow_time.saturating_mul(SLOW_FACTOR)));
         if let Some(what) = lacking {
             return Some(CheckResult {
                 key,
@@ -264,9 +288,9 @@ impl Checks {
         let Some(check) = self.scheduled.get_mut(key) else { return false };
         match check.phase {
             Phase::Due(at) => {
-                let due = &mut self.pools[pool_of(&check.spec.kind)].due;
-                due.remove(&(at, Arc::clone(key)));
-                due.insert((now, Arc::clone(key)));
+                let pool = &mut self.pools[pool_of(&check.spec.kind)];
+                pool.remove(&(at, Arc::clone(key)), &check.holders());
+                pool.insert((now, Arc::clone(key)));
                 check.phase = Phase::Due(now);
                 true
             }
@@ -287,15 +311,21 @@ impl Checks {
             let Some(pool) = self.next_pool().filter(|pool| self.pool_due(*pool).is_some_and(|at| at <= limit)) else {
                 break;
             };
-            let (_, key) = self.pools[pool].due.pop_first().expect("its first entry was looked at just above");
+            let (_, key) = self.pools[pool].first().cloned().expect("its first entry was looked at just above");
             let check = self.scheduled.get_mut(&key).expect("only known checks are due");
-            let output_limit = check.spec.output_max.min(output_max);
-            let Some(probe) = check.spec.probe(output_limit) else { continue };
+            let is_slow = check.slow_until.is_none_or(|until| now < until);
+            let holders = Vec::from_iter(check.holders().into_iter().filter(|one| is_slow || *one != Holder::Slow));
+            if !self.pools[pool].start_first(&holders, POOL_LIMITS[pool]) {
+                continue;
+            }
+            let Some(probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
+                self.pools[pool].finish(&holders);
+                continue;
+            };
             self.last_run += 1;
             let run = Run(self.last_run);
             check.phase = Phase::Running(run);
-            self.running.insert(run, ActiveRun { key: Arc::clone(&key), pool });
-            self.pools[pool].running += 1;
+            self.running.insert(run, ActiveRun { key: Arc::clone(&key), pool, holders, started: now });
             self.window_starts += 1;
             starts.push(Start { run, key, probe });
         }
@@ -332,13 +362,13 @@ impl Checks {
     }
 
     fn pool_due(&self, pool: usize) -> Option<Instant> {
-        self.pools[pool].due.first().map(|(at, _)| *at)
+        self.pools[pool].first().map(|(at, _)| *at)
     }
 
     /// Of the pools below their limit, the one whose first check is due earliest.
     fn next_pool(&self) -> Option<usize> {
         (0..POOL_LIMITS.len())
-            .filter(|pool| self.pools[*pool].running < POOL_LIMITS[*pool] && !self.pools[*pool].due.is_empty())
+            .filter(|pool| self.pools[*pool].running < POOL_LIMITS[*pool] && self.pools[*pool].first().is_some())
             .min_by_key(|pool| self.pool_due(*pool))
     }
 }
@@ -372,7 +402,7 @@ mod tests {
         let Start { run, probe, .. } = checks.start_due(Instant(0), 0).remove(0);
         assert!(matches!(probe, Probe::Tcp { tls: Some(tls), .. } if tls.skip_verify));
         checks.outcome(Instant(0), run, &Outcome::Expiring { outcome: Outcome::Connected.into(), days: 0 });
-        assert!(format!("{:?}", checks.condition()).contains("has expired"));
+        assert!(format!("{:?}", checks.certificate_condition()).contains("has expired"));
     }
 
     #[test]
@@ -458,11 +488,46 @@ mod tests {
             now = at;
             begun.extend(checks.start_due(now, 4096));
         }
-        assert_eq!(begun.len(), SCRIPTS_MAX);
+        assert_eq!(begun.len(), SCRIPTS_MAX / 8 * 7);
         checks.begin(now, &key("t"), tcp(), None);
         assert_eq!(checks.start_due(checks.deadline().unwrap(), 4096).len(), 1);
         checks.outcome(now, begun[0].run, &Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
         assert_eq!(checks.deadline().map(|at| at <= now), Some(true), "a place became free");
+    }
+
+    #[test]
+    fn silent_targets_delay_no_quick_check_and_all_get_their_turn() {
+        for subjects in [1, 3, 2000] {
+            let mut checks = Checks::default();
+            let of =
+                |service: String| spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "2s", "ServiceID": service}));
+            checks.begin(Instant(0), &key("quick"), of("own".to_owned()), None);
+            let mut ends = BTreeSet::new();
+            let mut starts = BTreeMap::<Arc<str>, usize>::new();
+            let mut was_reported = false;
+            for tick in 0..4000 {
+                let now = Instant(0) + START_WINDOW * tick;
+                if tick == 10 {
+                    for number in 0..2000 {
+                        checks.begin(now, &number.to_string().into(), of((number % subjects).to_string()), None);
+                    }
+                }
+                for (_, run) in ends.extract_if(.., |(end, _)| *end <= now) {
+                    checks.outcome(now, run, &Outcome::Connected);
+                }
+                for Start { run, key, .. } in checks.start_due(now, 0) {
+                    ends.insert((if &*key == "quick" { now } else { now + SECOND * 60 }, run));
+                    *starts.entry(key).or_default() += 1;
+                }
+                if tick == 100 {
+                    checks.begin(now, &key("new"), of("other".to_owned()), None);
+                }
+                assert!(tick != 101 || subjects > 3 || starts.contains_key("new"), "{subjects}");
+                was_reported |= tick == 300 && checks.delay_condition().is_some();
+            }
+            assert!(was_reported && starts["quick"] >= 190, "{subjects}: {}", starts["quick"]);
+            assert_eq!(starts.len(), 2002, "{subjects}");
+        }
     }
 
     #[test]

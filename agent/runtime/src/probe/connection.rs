@@ -39,7 +39,15 @@ enum Sender {
 
 impl Connection {
     pub(super) async fn http1(stream: impl Stream + 'static) -> hyper::Result<Self> {
-        let (sender, driver) = http1::Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await?;
+        // As Go's client, which checks were written for.
+        let (sender, driver) = http1::Builder::new()
+            .title_case_headers(true)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .max_headers(HEADERS_MAX)
+            .handshake(TokioIo::new(stream))
+            .await?;
         Ok(Self { sender: Sender::Http1(sender), driver: driver.boxed().fuse(), certificate: None })
     }
 

@@ -1,91 +1,155 @@
-//! TCP checks: a connection, and perhaps a greeting or the first exchange with a database.
+//! TCP checks: a connection, and perhaps a greeting or a dialogue with a database.
 
+use super::matching::matches;
 use super::{Execution, failed};
 use crate::os::clock;
 use crate::tls::Stream;
 use lictor_base::time::Instant;
-use lictor_local::checks::protocol::{Database, Progress, RESPONSE_MAX, quote};
+use lictor_local::checks::database::Database;
+use lictor_local::checks::protocol::{RESPONSE_MAX, quote};
 use lictor_local::checks::{Outcome, TlsOptions};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 /// Maximum number of reads, since the whole response is parsed again after each.
 const READS_MAX: usize = 256;
 /// Maximum size of a greeting, in bytes.
 const GREETING_MAX: usize = 4096;
+/// Maximum time for a database to close its end.
+const CLOSE_TIME: Duration = Duration::from_millis(100);
 
 impl Execution<'_> {
-    pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, timeout: Duration) -> Outcome {
+    pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, limit: Duration) -> Outcome {
         // Before the probe's own timeout, which would blame the connection.
-        let deadline = clock::now() + (timeout - timeout / 20);
+        let deadline = clock::now() + (limit - limit / 20);
         let failure = |cause: String| Outcome::Failed(format!("TCP check {address}: {cause}"));
         let dialogue = async {
             let Some(database) = Database::parse(address).map_err(|invalid| Outcome::Failed(invalid.to_string()))?
             else {
-                let stream = self.dial(address, tls.as_ref(), &[], timeout / 2).await?;
-                return self.expect_greeting(stream, deadline).await.map_err(failure);
+                let stream = self.dial(address, tls.as_ref(), &[], limit / 2).await?;
+                return self.expect_greeting(stream, deadline).await?.map(|()| Outcome::Connected).map_err(failure);
             };
-            let stream = self.dial(database.address(), None, &[], timeout / 2).await?;
-            let stream = Box::pin(self.send(stream, &database, tls))
+            let database = self.with_login(database, tls.as_ref());
+            let stream = self.dial(database.address(), None, &[], limit / 2).await?;
+            let stream = Box::pin(self.secure(stream, &database, tls))
                 .await
                 .map_err(|error| failed(&format!("TCP check {address}"), "", &error))?;
-            let verdict = receive(stream, RESPONSE_MAX, deadline, |response| database.judge(response)).await;
-            verdict.unwrap_or_else(|(end, _)| Err(format!("connected, but {end}"))).map_err(failure)
+            converse(stream, &database, deadline).await.map_err(failure)
         };
-        dialogue.await.err().unwrap_or(Outcome::Connected)
+        dialogue.await.unwrap_or_else(|failure| failure)
     }
 
-    async fn expect_greeting(&self, stream: Box<dyn Stream>, deadline: Instant) -> Result<(), String> {
-        let Some(pattern) = &self.pattern else { return Ok(()) };
-        let verdict =
-            receive(stream, GREETING_MAX, deadline, |greeting| pattern.matches(greeting).then_some(Ok(()))).await;
-        verdict.unwrap_or_else(|(_, greeting)| {
-            let greeting = if self.monitor.is_some() { String::new() } else { format!(" {}", quote(&greeting)) };
-            Err(format!("the greeting{greeting} does not match expect {:?}", pattern.as_str()))
-        })
+    /// The inner error says what the greeting was.
+    async fn expect_greeting(&self, stream: Box<dyn Stream>, deadline: Instant) -> Result<Result<(), String>, Outcome> {
+        let Some(pattern) = &self.pattern else { return Ok(Ok(())) };
+        let mut greeting = Response::new(stream, GREETING_MAX, deadline);
+        while greeting.read_more().await.is_ok() {
+            if matches(pattern, greeting.bytes.clone(), deadline).await? {
+                return Ok(Ok(()));
+            }
+        }
+        let greeting = if self.monitor.is_some() { String::new() } else { format!(" {}", quote(&greeting.bytes)) };
+        Ok(Err(format!("the greeting{greeting} does not match expect {:?}", pattern.as_str())))
     }
 
-    async fn send(
+    /// Adds the password of the check, or the one that a monitor has for this server.
+    fn with_login(&self, mut database: Database, tls: Option<&TlsOptions>) -> Database {
+        // Others define a monitor's checks, and must not remove the protection of its password.
+        let is_verified = tls.is_some_and(|tls| *tls == TlsOptions::default());
+        let of_monitor = self.monitor.into_iter().flat_map(|monitor| monitor.logins());
+        for login in of_monitor.filter(|login| is_verified || !login.needs_tls()).chain(&self.login) {
+            database.use_login(login);
+        }
+        database
+    }
+
+    async fn secure(
         &self,
         mut stream: Box<dyn Stream>,
         database: &Database,
         tls: Option<TlsOptions>,
     ) -> io::Result<Box<dyn Stream>> {
-        if let Some(tls) = tls {
-            if let Some(request) = database.tls_request() {
-                stream.write_all(request).await?;
-                if stream.read_u8().await? != b'S' {
-                    return Err(io::Error::other("the server does not offer TLS"));
-                }
+        let Some(tls) = tls else { return Ok(stream) };
+        if let Some(request) = database.tls_request() {
+            stream.write_all(request).await?;
+            if stream.read_u8().await? != b'S' {
+                return Err(io::Error::other("the server does not offer TLS"));
             }
-            let host = database.address().rsplit_once(':').map_or("", |(host, _)| host);
-            stream = Box::new(self.start_tls(stream, host, &tls, self.tls_config(&tls, &[]).into()).await?);
         }
-        stream.write_all(database.request()).await?;
-        stream.flush().await?;
-        Ok(stream)
+        let host = database.address().rsplit_once(':').map_or("", |(host, _)| host);
+        Ok(Box::new(self.start_tls(stream, host, &tls, self.tls_config(&tls, &[]).into()).await?))
     }
 }
 
-/// Reads until `judge` decides. The error says why it could not, and has what was read.
-async fn receive(
-    stream: Box<dyn Stream>,
-    size_max: usize,
-    deadline: Instant,
-    judge: impl Fn(&[u8]) -> Progress,
-) -> Result<Result<(), String>, (&'static str, Vec<u8>)> {
-    let mut stream = stream.take(size_max as u64);
-    let mut response = Vec::with_capacity(1024);
-    for _ in 0..READS_MAX {
-        match tokio::time::timeout(deadline.since(clock::now()), stream.read_buf(&mut response)).await {
-            Ok(Ok(1..)) => {}
-            Ok(_) => break,
-            Err(_) => return Err(("the response timed out", response)),
+async fn converse(stream: Box<dyn Stream>, database: &Database, deadline: Instant) -> Result<Outcome, String> {
+    let mut response = Response::new(stream, RESPONSE_MAX, deadline);
+    let mut sent = 0;
+    let result = loop {
+        let exchange = database.exchange(&response.bytes);
+        response.send(exchange.requests.get(sent..).unwrap_or_default()).await;
+        sent = exchange.requests.len();
+        let success = exchange.denial.map_or(Outcome::Connected, Outcome::Denied);
+        if let Some(result) = exchange.result {
+            break result.map(|()| success);
         }
-        if let Some(result) = judge(&response) {
-            return Ok(result);
+        match response.read_more().await {
+            Ok(()) => {}
+            Err(End::Closed) if exchange.passes_if_closed => break Ok(success),
+            Err(end) => break Err(format!("connected, but {end}")),
+        }
+    };
+    response.close().await;
+    result
+}
+
+/// Why a response does not continue.
+#[derive(Debug, thiserror::Error)]
+enum End {
+    #[error("the response timed out")]
+    TimedOut,
+    #[error("there was no complete response; the port may need TLS or a client certificate")]
+    Closed,
+}
+
+/// A connection, with all that it has received.
+struct Response {
+    stream: tokio::io::Take<Box<dyn Stream>>,
+    bytes: Vec<u8>,
+    reads: usize,
+    deadline: Instant,
+}
+
+impl Response {
+    fn new(stream: Box<dyn Stream>, size_max: usize, deadline: Instant) -> Self {
+        Self { stream: stream.take(size_max as u64), bytes: Vec::with_capacity(1024), reads: 0, deadline }
+    }
+
+    async fn read_more(&mut self) -> Result<(), End> {
+        self.reads += 1;
+        match timeout(self.deadline.since(clock::now()), self.stream.read_buf(&mut self.bytes)).await {
+            Ok(Ok(1..)) if self.reads <= READS_MAX => Ok(()),
+            Ok(_) => Err(End::Closed),
+            Err(_) => Err(End::TimedOut),
         }
     }
-    Err(("there was no complete response; the port may need TLS or a client certificate", response))
+
+    /// A server that has closed the connection may have sent its reason, so only the next read fails.
+    async fn send(&mut self, bytes: &[u8]) {
+        let stream = self.stream.get_mut();
+        if stream.write_all(bytes).await.is_ok() {
+            let _read_fails_too = stream.flush().await;
+        }
+    }
+
+    /// Ends TLS, and reads what is left. Otherwise the server would see a reset, and log it.
+    async fn close(mut self) {
+        let limit = CLOSE_TIME.min(self.deadline.since(clock::now()));
+        let close = async {
+            self.stream.get_mut().shutdown().await?;
+            tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await
+        };
+        let _result_stands = timeout(limit, close).await;
+    }
 }

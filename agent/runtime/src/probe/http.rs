@@ -1,6 +1,7 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
 use super::connection::{Connection, Failure, HEADER_LIST_MAX};
+use super::matching::matches;
 use super::pool::{ClearGuard, LIFETIME, Target};
 use super::{Execution, failed};
 use crate::limits::HEADERS_MAX;
@@ -52,7 +53,7 @@ pub(super) struct HttpProbe<'a> {
     pub(super) output_max: usize,
     /// When the check times out.
     pub(super) until: Instant,
-    pub(super) pattern: Option<&'a Pattern>,
+    pub(super) pattern: Option<&'a Arc<Pattern>>,
 }
 
 impl HttpProbe<'_> {
@@ -190,6 +191,10 @@ impl Execution<'_> {
             .redirect(Policy::none())
             .pool_max_idle_per_host(0)
             .tls_info(true)
+            .http1_title_case_headers()
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_allow_spaces_after_header_name_in_responses(true)
+            .http1_ignore_invalid_headers_in_responses(true)
             .http1_max_headers(HEADERS_MAX)
             .http2_max_header_list_size(HEADER_LIST_MAX)
             .tls_backend_preconfigured(self.tls_config(&probe.tls, protocols))
@@ -216,6 +221,11 @@ impl Execution<'_> {
         let mut url = Url::parse(&with_host(&probe.url))?;
         let mut method = Method::from_bytes(probe.method.as_bytes())?;
         let mut headers = headers(&probe.headers)?;
+        // Strict servers refuse these methods without a length (RFC 9110, 8.6).
+        if probe.body.is_empty() && matches!(method, Method::POST | Method::PUT | Method::PATCH) {
+            headers.remove(TRANSFER_ENCODING);
+            headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
         for _ in 0..=REDIRECTS_MAX {
             if !matches!(url.scheme(), "http" | "https") {
                 return match self.monitor {
@@ -298,8 +308,14 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
         }
     };
     let left = probe.until.since(clock::now()).saturating_sub(TIMEOUT_MARGIN);
-    let _whole = timeout(if pattern.is_some() { left } else { left.min(BODY_TIME) }, rest).await;
-    if let Some(pattern) = pattern.filter(|pattern| !pattern.matches(&start)) {
+    // A body that never ends must leave time for the match.
+    let _whole = timeout(if pattern.is_some() { left - left / 10 } else { left.min(BODY_TIME) }, rest).await;
+    if let Some(pattern) = pattern {
+        match matches(pattern, start, probe.until - TIMEOUT_MARGIN).await {
+            Ok(true) => return Outcome::Answered { code: code.as_u16(), reason, body: body.finish() },
+            Ok(false) => {}
+            Err(outcome) => return outcome,
+        }
         let url = lictor_base::redact::url(&probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();
@@ -332,6 +348,9 @@ pub(super) fn name(method: &str, url: &str) -> String {
 
 /// The check's own headers, with Consul's defaults.
 fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
+    if configured.len() > HEADERS_MAX {
+        return Err(format!("the check has more than {HEADERS_MAX} headers"));
+    }
     let mut headers = HeaderMap::new();
     for (name, values) in configured {
         let key = HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;

@@ -32,15 +32,17 @@ pub fn grpc_health(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// A response of PostgreSQL or Redis. More bytes never change a result.
+/// A response of a database. More bytes never change a result, or what was sent.
 pub fn database_response(bytes: &[u8]) -> Verdict {
-    let results = ["postgres://db", "redis://db"].map(|url| {
-        let database = lictor_local::checks::protocol::Database::parse(url).ok().flatten().expect("a database");
-        let start = database.judge(&bytes[..bytes.len() / 2]);
-        let whole = database.judge(bytes);
-        assert!(start.is_none() || start == whole);
-        whole.unwrap_or_else(|| Err("incomplete".to_owned()))
+    let results = ["mysql://db", "postgres://db", "redis://db"].map(|url| {
+        let database = lictor_local::checks::database::Database::parse(url).ok().flatten().expect("a database");
+        let start = database.exchange(&bytes[..bytes.len() / 2]);
+        let whole = database.exchange(bytes);
+        assert!(start.result.is_none() || start == whole);
+        assert!(whole.requests.starts_with(&start.requests));
+        let at_end = if whole.passes_if_closed { Ok(()) } else { Err("incomplete".to_owned()) };
+        whole.result.unwrap_or(at_end)
     });
-    let [postgres, redis] = results;
-    postgres.or(redis)
+    let [mysql, postgres, redis] = results;
+    mysql.or(postgres).or(redis)
 }

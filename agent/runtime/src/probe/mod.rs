@@ -10,6 +10,7 @@ mod http;
 mod http2;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod matching;
 mod ping;
 mod pool;
 mod proxy;
@@ -30,6 +31,7 @@ use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_base::time::format_duration;
 use lictor_config::MonitorConfig;
+use lictor_local::checks::database::Database;
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
 use lictor_local::checks::{CapturedOutput, Outcome, Probe, Run};
@@ -152,7 +154,9 @@ struct Execution<'a> {
     shared: &'a Shared,
     /// Set for the probes of a monitor.
     monitor: Option<&'a MonitorConfig>,
-    pattern: Option<Pattern>,
+    pattern: Option<Arc<Pattern>>,
+    /// The database, with its password.
+    login: Option<Database>,
     /// The days that a peer's certificate has left, if it expires soon.
     expiring: OnceLock<u64>,
 }
@@ -183,18 +187,26 @@ impl Shared {
         stopped: oneshot::Receiver<()>,
     ) -> Outcome {
         self.expiry.call_once(|| self.start_expiry());
-        let (probe, pattern) = match probe {
+        let mut execution = Execution { shared: self, monitor, pattern: None, login: None, expiring: OnceLock::new() };
+        let probe = match probe {
             Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
-                Ok(pattern) => (*probe, Some(pattern)),
+                Ok(pattern) => {
+                    execution.pattern = Some(Arc::new(pattern));
+                    *probe
+                }
                 Err(invalid) => return Outcome::Failed(invalid.to_string()),
             },
-            other => (other, None),
-        };
-        let execution = Execution { shared: self, monitor, pattern, expiring: OnceLock::new() };
-        match (execution.execute(probe, stopped).await, execution.expiring.get()) {
-            (outcome @ (Outcome::Connected | Outcome::Answered { .. } | Outcome::Failed(_)), Some(&days)) => {
-                Outcome::Expiring { outcome: Box::new(outcome), days }
+            Probe::Login { probe, url } => {
+                execution.login = Database::parse(url.reveal()).ok().flatten();
+                *probe
             }
+            other => other,
+        };
+        match (execution.execute(probe, stopped).await, execution.expiring.get()) {
+            (
+                outcome @ (Outcome::Connected | Outcome::Denied(_) | Outcome::Answered { .. } | Outcome::Failed(_)),
+                Some(&days),
+            ) => Outcome::Expiring { outcome: Box::new(outcome), days },
             (outcome, _) => outcome,
         }
     }
@@ -243,7 +255,7 @@ impl Execution<'_> {
             }
             // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
-            Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
+            Probe::Expect { .. } | Probe::Login { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
                 run_with_timeout(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await

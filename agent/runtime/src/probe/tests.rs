@@ -517,3 +517,43 @@ async fn expect_sees_more_than_the_output_keeps() {
         assert_eq!(matches!(outcome, Outcome::Answered { .. }), passes, "{outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn http_passes_what_gos_client_passes() {
+    for header in ["Policy: a;\n  b", "Name : a", "A Name: a"] {
+        let (address, task) = server(vec![format!("HTTP/1.1 200 OK\r\n{header}\r\ncontent-length: 0\r\n\r\n")]).await;
+        let mut probe = http(format!("http://{address}"));
+        let Probe::Http { method, .. } = &mut probe else { panic!("no HTTP probe") };
+        *method = "POST".to_owned();
+        let outcome = run(probe).await;
+        assert!(matches!(outcome, Outcome::Answered { code: 200, .. }), "{header}: {outcome:?}");
+        assert!(task.await.unwrap()[0].contains("content-length: 0\r\n"));
+    }
+}
+
+#[tokio::test]
+async fn an_expensive_match_ends_with_its_timeout_and_delays_no_cheap_one() {
+    let pattern = |text| Arc::new(Pattern::new(text).unwrap());
+    let deadline = clock::now() + Duration::from_millis(1);
+    let expensive = matching::matches(&pattern("a{200}x"), vec![b'a'; 64 << 10], deadline).await;
+    assert!(matches!(expensive, Err(Outcome::Lacking(_))), "{expensive:?}");
+    assert_eq!(matching::matches(&pattern("ok"), b"ok".to_vec(), clock::now() + LIMIT).await, Ok(true));
+}
+
+#[tokio::test]
+async fn redis_gets_its_password_and_no_output_does() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("redis://:sword@{}", listener.local_addr().unwrap());
+    let spec = serde_json::json!({"Name": "a", "TCP": url, "Interval": "1s"});
+    let probe = lictor_local::checks::CheckSpec::parse(&spec).unwrap().probe(0).unwrap();
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(b"-WRONGPASS sword\r\n").await.unwrap();
+        let mut request = String::new();
+        stream.read_to_string(&mut request).await.unwrap();
+        request
+    };
+    let (outcome, request) = tokio::join!(run(probe), serve);
+    assert!(request.ends_with("AUTH\r\n$5\r\nsword\r\n"), "{request}");
+    assert!(matches!(&outcome, Outcome::Failed(text) if text.contains("WRONGPASS") && !text.contains("sword")));
+}

@@ -79,7 +79,7 @@ fn own_arguments(command: Command) -> Command {
 /// The flags that `services register` has too.
 pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
     let help = format!(
-        "Health check: http://, https://, tcp://, grpc://, postgres://, redis:// or none (repeatable) [default: {default}]"
+        "Health check: http://, https://, tcp://, grpc://, postgres://, redis://, mysql:// or none (repeatable) [default: {default}]"
     );
     [texts("check", "URL", "").help(help), text("check-interval", "DURATION", "Time between checks [default: 2s]")]
 }

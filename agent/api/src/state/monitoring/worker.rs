@@ -27,6 +27,8 @@ pub(crate) struct Worker {
     requested: BTreeSet<u64>,
     /// By the end of their runs, so that none waits for ever.
     unsent: BTreeSet<(Instant, u64)>,
+    /// The runs of removed targets, which must not keep their places.
+    pub(crate) cancelled: Vec<Run>,
     has_changes: bool,
     session: u64,
     has_peers: bool,
@@ -89,7 +91,7 @@ impl Worker {
 
     pub(crate) fn set_targets(&mut self, targets: &BTreeSet<u64>) {
         for (target, _) in self.targets.extract_if(.., |target, _| !targets.contains(target)) {
-            self.checks.end(&target.to_string());
+            self.cancelled.extend(self.checks.end(&target.to_string()));
             self.requested.remove(&target);
         }
         for target in targets {

@@ -1,0 +1,157 @@
+//! TCP checks whose address is the URL of a database. Each protocol is a function of all bytes received so far.
+
+mod mysql;
+mod postgres;
+mod redis;
+#[cfg(test)]
+mod tests;
+
+use super::protocol::InvalidProtocol;
+use lictor_catalog::model::Secret;
+use percent_encoding::percent_decode_str;
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Protocol {
+    Postgres,
+    Redis,
+    Mysql,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Primary,
+    Replica,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(if *self == Self::Primary { "primary" } else { "replica" })
+    }
+}
+
+/// The target of a check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Database {
+    protocol: Protocol,
+    address: String,
+    needs_tls: bool,
+    /// Percent-encoded, as are the password and the name.
+    user: String,
+    password: Option<Secret>,
+    name: String,
+    role: Option<Role>,
+}
+
+/// The state of a dialogue after some response.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Exchange {
+    /// All that the client must have sent by now, including its goodbye. More of the response only extends it.
+    pub requests: Vec<u8>,
+    /// Passing, or critical with a reason. `None` if more of the response is needed.
+    pub result: Option<Result<(), String>>,
+    /// Whether it passes if the server closes the connection now, as proxies do after a command that they do not know.
+    pub passes_if_closed: bool,
+    /// What the server has denied to the check, which may pass nevertheless.
+    pub denial: Option<String>,
+}
+
+impl Database {
+    /// `None` without a known scheme.
+    pub fn parse(url: &str) -> Result<Option<Self>, InvalidProtocol> {
+        let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        let (protocol, default_user, default_port) = match scheme.as_deref() {
+            Some("postgres" | "postgresql") => (Protocol::Postgres, "postgres", 5432),
+            Some("redis" | "rediss") => (Protocol::Redis, "", 6379),
+            Some("mysql" | "mariadb") => (Protocol::Mysql, "lictor", 3306),
+            _ => return Ok(None),
+        };
+        // A later `@` or a `#` shows that a password has an unescaped delimiter.
+        let is_plain = |uri: &http::Uri| !url.contains("%00") && !url.contains('#') && !uri.path().contains('@');
+        let uri = url.parse::<http::Uri>().ok().filter(is_plain).ok_or(InvalidProtocol::Url)?;
+        let authority = uri.authority().filter(|authority| !authority.host().is_empty()).ok_or(InvalidProtocol::Url)?;
+        let (login, host) = authority.as_str().rsplit_once('@').unwrap_or_else(|| (default_user, authority.as_str()));
+        let (user, password) = login.split_once(':').map_or((login, None), |(user, password)| (user, Some(password)));
+        if protocol != Protocol::Redis && password.is_some() {
+            return Err(InvalidProtocol::Password);
+        }
+        if protocol != Protocol::Redis && user.is_empty() {
+            return Err(InvalidProtocol::Url);
+        }
+        let default_port = (host == authority.host()).then_some(default_port);
+        let port = authority.port_u16().or(default_port).ok_or(InvalidProtocol::Url)?;
+        let role = match uri.query() {
+            None => None,
+            Some("role=primary") if protocol != Protocol::Mysql => Some(Role::Primary),
+            Some("role=replica") if protocol != Protocol::Mysql => Some(Role::Replica),
+            Some(_) => return Err(InvalidProtocol::Parameter),
+        };
+        Ok(Some(Self {
+            protocol,
+            address: format!("{}:{port}", authority.host()),
+            needs_tls: scheme.as_deref() == Some("rediss"),
+            user: user.to_owned(),
+            password: password.map(|password| password.to_owned().into()),
+            name: uri.path().trim_start_matches('/').to_owned(),
+            role,
+        }))
+    }
+
+    /// `host:port`
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub const fn needs_tls(&self) -> bool {
+        self.needs_tls
+    }
+
+    pub(super) fn supports_tls(&self) -> bool {
+        self.protocol != Protocol::Mysql
+    }
+
+    /// Whether a name before the `@` may be a password, as it is for `redis-cli`.
+    pub(super) fn has_secret_user(&self) -> bool {
+        self.protocol == Protocol::Redis
+    }
+
+    pub const fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    /// Takes the user and the password of `login`, if that is a URL of the same server.
+    pub fn use_login(&mut self, login: &Self) {
+        if login.protocol == self.protocol && login.address.eq_ignore_ascii_case(&self.address) {
+            self.user.clone_from(&login.user);
+            self.password.clone_from(&login.password);
+        }
+    }
+
+    /// PostgreSQL's `SSLRequest`, which precedes the TLS handshake. The server agrees with `S`.
+    pub fn tls_request(&self) -> Option<&'static [u8]> {
+        (self.protocol == Protocol::Postgres).then_some(&[0, 0, 0, 8, 4, 210, 22, 47])
+    }
+
+    pub fn exchange(&self, response: &[u8]) -> Exchange {
+        let mut exchange = Exchange::default();
+        exchange.result = match self.protocol {
+            Protocol::Postgres => postgres::judge(self, response, &mut exchange),
+            Protocol::Redis => redis::judge(self, response, &mut exchange),
+            Protocol::Mysql => mysql::judge(self, response, &mut exchange),
+        };
+        exchange
+    }
+
+    /// The result for a server that serves. The error says why its role is not known.
+    fn judge_role(&self, found: Result<Role, &str>) -> Result<(), String> {
+        match (self.role, found) {
+            (Some(role), Ok(found)) if role != found => Err(format!("the server is a {found}, not a {role}")),
+            (Some(_), Err(cause)) => Err(format!("the server's role is unknown: {cause}")),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn decode(text: &str) -> Vec<u8> {
+    percent_decode_str(text).collect()
+}

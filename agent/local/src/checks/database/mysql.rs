@@ -1,0 +1,63 @@
+//! The handshake of MySQL and MariaDB. They block a host that abandons `max_connect_errors` handshakes, so the check
+//! completes each, without a password. A denied login does not count.
+
+use super::{Database, Exchange, decode};
+use crate::checks::protocol::{RESPONSE_MAX, quote};
+
+/// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41`, `CLIENT_SECURE_CONNECTION` and `CLIENT_PLUGIN_AUTH`
+const CAPABILITIES: u32 = 0x1 | 0x200 | 0x8000 | 0x8_0000;
+const UTF8: u8 = 33;
+const QUIT: u8 = 1;
+const ED25519_SIGNATURE: [u8; 64] = [0; 64];
+/// The errors of a server that serves no client: it has too many connections, lacks memory, is not part of its Galera
+/// cluster, is shutting down, lacks a thread, or is in offline mode.
+const OUTAGES: [u16; 6] = [1040, 1041, 1047, 1053, 1135, 3032];
+
+pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
+    loop {
+        let (&[low, middle, high, sequence], rest) = response.split_first_chunk::<4>()?;
+        let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
+        if length >= RESPONSE_MAX {
+            break;
+        }
+        let body;
+        (body, response) = rest.split_at_checked(length)?;
+        let is_greeted = !exchange.requests.is_empty();
+        let next = sequence.wrapping_add(1);
+        match body {
+            [10, ..] if !is_greeted => exchange.requests = packet(next, &handshake_response(database)),
+            [0xff, low, high, text @ ..] => {
+                let code = u16::from_le_bytes([*low, *high]);
+                // After `#` comes a SQLSTATE.
+                let text = if let [b'#', _, _, _, _, _, text @ ..] = text { text } else { text };
+                let error = format!("{} (error {code})", quote(text));
+                if OUTAGES.contains(&code) {
+                    return Some(Err(format!("MySQL refuses sessions: {error}")));
+                }
+                exchange.denial = Some(error);
+                return Some(Ok(()));
+            }
+            [0, ..] if is_greeted => {
+                exchange.requests.extend(packet(0, &[QUIT]));
+                return Some(Ok(()));
+            }
+            // The server asks for the password by another method. For this one, another length breaks the handshake.
+            [0xfe, method @ ..] if is_greeted && method.starts_with(b"client_ed25519\0") => {
+                exchange.requests.extend(packet(next, &ED25519_SIGNATURE));
+            }
+            [0xfe | 1, ..] if is_greeted => exchange.requests.extend(packet(next, &[])),
+            _ => break,
+        }
+    }
+    Some(Err("the response is not MySQL's".to_owned()))
+}
+
+fn handshake_response(database: &Database) -> Vec<u8> {
+    let limits = [CAPABILITIES, RESPONSE_MAX as u32].map(u32::to_le_bytes).concat();
+    // The user ends with a zero, and the password has the length zero.
+    [&limits[..], &[UTF8], &[0; 23], &decode(&database.user), &[0, 0], b"mysql_native_password\0"].concat()
+}
+
+pub(super) fn packet(sequence: u8, body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32).to_le_bytes()[..3], &[sequence], body].concat()
+}

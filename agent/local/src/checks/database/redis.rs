@@ -1,0 +1,86 @@
+//! Redis's protocol RESP 2. Each command waits for the last reply, so that none is sent that must fail.
+
+use super::{Database, Exchange, Role, decode};
+use crate::checks::protocol::{RESPONSE_MAX, quote};
+
+enum Reply<'a> {
+    Status(&'a [u8]),
+    Error(&'a [u8]),
+    Text(&'a [u8]),
+    Invalid,
+}
+
+impl Reply<'_> {
+    /// Whether it is the text of `INFO`, and has this line.
+    fn has(&self, field: &str) -> bool {
+        let is_field = |line: &[u8]| line.trim_ascii() == field.as_bytes();
+        matches!(self, Self::Text(text) if text.split(|byte| *byte == b'\n').any(is_field))
+    }
+}
+
+pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
+    let Exchange { requests, passes_if_closed, denial, .. } = exchange;
+    let mut call = |words: &[&[u8]]| {
+        requests.extend(format!("*{}\r\n", words.len()).bytes());
+        for word in words {
+            requests.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+        }
+        let reply = read_reply(&mut response)?;
+        if matches!(reply, Reply::Error(error) if error.starts_with(b"NOPERM") || error.starts_with(b"NOAUTH")) {
+            *denial = Some(format!("the command {}", String::from_utf8_lossy(words[0])));
+        }
+        Some(reply)
+    };
+    if let Some(password) = &database.password {
+        let user = decode(&database.user);
+        let password = decode(password.reveal());
+        let reply = if user.is_empty() { call(&[b"AUTH", &password]) } else { call(&[b"AUTH", &user, &password]) };
+        if let Reply::Error(error) = reply? {
+            // The rest of an error may repeat the command.
+            let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
+            return Some(Err(format!("Redis refuses the login with {}", quote(code))));
+        }
+    }
+    match call(&[b"PING"])? {
+        Reply::Status(b"PONG") => {}
+        Reply::Error(error) if error.starts_with(b"NOPERM") => {}
+        Reply::Error(error) if error.starts_with(b"NOAUTH") => {
+            return Some(database.judge_role(Err("it asks for a password")));
+        }
+        Reply::Error(error) => return Some(Err(format!("Redis responds with {}", quote(error)))),
+        _ => return Some(Err("the response is not Redis's".to_owned())),
+    }
+    *passes_if_closed = database.role.is_none();
+
+    let replication = call(&[b"INFO", b"replication"])?;
+    if replication.has("master_link_status:down") {
+        return Some(Err("Redis is a replica without a link to its master".to_owned()));
+    }
+    let roles = [("role:master", Role::Primary), ("role:slave", Role::Replica)];
+    let Some((_, role)) = roles.into_iter().find(|(field, _)| replication.has(field)) else {
+        return Some(database.judge_role(Err("`INFO replication` does not show it")));
+    };
+    if call(&[b"INFO", b"cluster"])?.has("cluster_enabled:1") && call(&[b"CLUSTER", b"INFO"])?.has("cluster_state:fail")
+    {
+        return Some(Err("the Redis cluster is down (CLUSTERDOWN)".to_owned()));
+    }
+    Some(database.judge_role(Ok(role)))
+}
+
+/// `None` if the reply is incomplete.
+fn read_reply<'a>(response: &mut &'a [u8]) -> Option<Reply<'a>> {
+    let line;
+    (line, *response) = response.split_at(response.iter().position(|byte| *byte == b'\n')? + 1);
+    Some(match line.trim_ascii_end() {
+        [b'+', status @ ..] => Reply::Status(status),
+        [b'-', error @ ..] => Reply::Error(error),
+        [b'$', length @ ..] => {
+            let length = String::from_utf8_lossy(length).parse::<usize>().ok();
+            let Some(length) = length.filter(|length| *length < RESPONSE_MAX) else { return Some(Reply::Invalid) };
+            let text;
+            (text, *response) = response.split_at_checked(length + "\r\n".len())?;
+            Reply::Text(text)
+        }
+        _ => Reply::Invalid,
+    })
+}

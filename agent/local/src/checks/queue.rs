@@ -1,0 +1,110 @@
+//! The checks that share a limit on concurrent runs, in the order in which they are due.
+//!
+//! A run cannot be interrupted, so places must be free before they are needed. No [`Holder`] takes the last ones: its
+//! further checks wait for its own runs to end.
+
+use lictor_base::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// When a check is due, and its key.
+pub(super) type Entry = (Instant, Arc<str>);
+
+/// Who is charged for a run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Holder {
+    /// The subject of the check.
+    Subject(Arc<str>),
+    /// All checks that are new or were slow of late, since one team may have many subjects.
+    Slow,
+}
+
+impl Holder {
+    /// How many places it may hold for each that is free. A subject without any place gets one the longest.
+    const fn ratio(&self, is_first_of_subject: bool) -> usize {
+        match self {
+            Self::Subject(_) => 7,
+            Self::Slow if is_first_of_subject => 31,
+            Self::Slow => 15,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    due: BTreeSet<Entry>,
+    /// Checks that are due, by the holder whose runs they wait for.
+    waiting: BTreeMap<Holder, BTreeSet<Entry>>,
+    held: BTreeMap<Holder, usize>,
+    pub(super) running: usize,
+}
+
+impl Queue {
+    pub(super) fn insert(&mut self, entry: Entry) {
+        self.due.insert(entry);
+    }
+
+    /// `holders` are all that the check can have.
+    pub(super) fn remove(&mut self, entry: &Entry, holders: &[Holder]) {
+        self.due.remove(entry);
+        for holder in holders {
+            if let Some(waiting) = self.waiting.get_mut(holder) {
+                waiting.remove(entry);
+            }
+            // It may have been about to use the holder's turn.
+            self.resume(holder);
+        }
+    }
+
+    /// The first check that does not wait for a holder.
+    pub(super) fn first(&self) -> Option<&Entry> {
+        self.due.first()
+    }
+
+    /// The check that has waited longest for a holder.
+    pub(super) fn first_waiting(&self) -> Option<&Entry> {
+        self.waiting.values().filter_map(BTreeSet::first).min()
+    }
+
+    /// Gives [`Self::first`] one of `limit` places, or has it wait for one of its holders. Returns whether it may run.
+    pub(super) fn start_first(&mut self, holders: &[Holder], limit: usize) -> bool {
+        let Some(entry) = self.due.pop_first() else { return false };
+        let free = limit - self.running;
+        let held = |holder: &Holder| self.held.get(holder).copied().unwrap_or_default();
+        let is_first = holders.iter().all(|holder| *holder == Holder::Slow || held(holder) == 0);
+        let is_full = |holder: &&Holder| held(holder) >= holder.ratio(is_first) * free;
+        if let Some(full) = holders.iter().find(is_full) {
+            self.waiting.entry(full.clone()).or_default().insert(entry);
+            return false;
+        }
+        for holder in holders {
+            *self.held.entry(holder.clone()).or_default() += 1;
+        }
+        self.running += 1;
+        true
+    }
+
+    pub(super) fn finish(&mut self, holders: &[Holder]) {
+        self.running -= 1;
+        // Any free place raises its share.
+        self.resume(&Holder::Slow);
+        for holder in holders {
+            match self.held.get_mut(holder) {
+                Some(held @ 2..) => {
+                    *held -= 1;
+                    // Twice, so that it can grow into the places that others have left.
+                    self.resume(holder);
+                    self.resume(holder);
+                }
+                _ => {
+                    self.held.remove(holder);
+                    self.due.extend(self.waiting.remove(holder).into_iter().flatten());
+                }
+            }
+        }
+    }
+
+    fn resume(&mut self, holder: &Holder) {
+        self.due.extend(self.waiting.get_mut(holder).and_then(BTreeSet::pop_first));
+    }
+}
