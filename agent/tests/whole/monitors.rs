@@ -62,3 +62,47 @@ async fn an_external_instance_is_checked_retained_and_explained() {
     register(json!({"CheckID": "_node_maintenance"})).await;
     until("maintenance removes it", async || ports().await.filter(Vec::is_empty)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_command_registers_a_monitored_service_and_may_be_repeated() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "app").await;
+    let ip = secure.cluster.ip(9);
+    let endpoint = Endpoint::start(ip).await;
+    let run = |command: &str| {
+        let command = command.replace("TOKEN", &format!("-token={}", secure.root));
+        let (_, output, error) = lictor(Some(&client), &command.split(' ').collect::<Vec<_>>());
+        output + &error
+    };
+    let register = |node: &str| {
+        let flags = format!("-node={node} -address={ip} -name=db -port=1 -check=http://{}", endpoint.address);
+        run(&format!("services register TOKEN {flags}"))
+    };
+    assert_eq!(register("db1"), "Registered service: db\n");
+    until("the agent's node", async || run("catalog nodes TOKEN").contains("app").then_some(())).await;
+    assert!(register("app").contains("is not external"));
+    until("the finding", async || run("doctor TOKEN db").contains("nobody has run").then_some(())).await;
+
+    let token = secure.service_token("db").await;
+    let config = json!({"monitor": {"allow": [ip]}, "acl": {"tokens": {"monitor": token}}});
+    secure.configure(&client, "monitor.json", config).await;
+    until("it passes", async || dig::ports(client.ip, "db").await.filter(|ports| *ports == [1])).await;
+    let checks = async || secure.admin_request("GET", "/v1/health/checks/db", Value::Null).await;
+    let before = checks().await;
+    assert_eq!(register("db1"), "Registered service: db\n");
+    assert_eq!(checks().await, before);
+
+    let external = |check: Value| json!({"Node": "db1", "SkipNodeUpdate": true, "Check": check});
+    let local = |id: &str, tcp: &str| json!({"ID": id, "Name": "a", "TCP": tcp, "Interval": "1s"});
+    for (path, body, reason) in [
+        ("catalog/register", external(json!({"CheckID": "_Reachable:web", "ServiceID": "db"})), "reserved"),
+        ("catalog/register", external(json!({"Name": "a", "Definition": {"TCP": "redis://:a@b"}})), "monitor.logins"),
+        ("catalog/register", external(json!({"Name": "a", "Definition": {"TCP": "amqp://b"}})), "must be host:port"),
+        ("agent/check/register", local("_service_maintenance:web", ":1"), "reserved"),
+        ("agent/check/register", local("a", "tcp://b:1"), "must be host:port"),
+        ("config", json!({"Kind": "service-defaults", "Name": "db", "Meta": {"lictor-probes": "true"}}), "misspelt"),
+    ] {
+        let (status, text) = secure.send_request(&client, &secure.root, "PUT", &format!("/v1/{path}"), body).await;
+        assert!(status >= 400 && text.contains(reason), "{path}: {status} {text}");
+    }
+}

@@ -13,7 +13,7 @@ use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, ConditionKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -60,6 +60,16 @@ struct Check {
     status: String,
     notes: String,
     output: String,
+    #[serde(default)]
+    definition: Value,
+}
+
+impl Check {
+    /// Only checks that were written to the catalog have a definition there, and every run leaves an output.
+    fn awaits_monitor(&self) -> bool {
+        let has = |kind| self.definition[kind].as_str().is_some_and(|target| !target.is_empty());
+        self.output.is_empty() && ["HTTP", "TCP", "GRPC", "H2PING"].into_iter().any(has)
+    }
 }
 
 impl Instance {
@@ -242,7 +252,8 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
     let new = if excluded.len() == instances.len() { Finding::critical } else { Finding::warning };
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
-    let (retained, failing) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
+    let (retained, failing): (_, Vec<_>) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
+    let (not_run, failing) = failing.into_iter().partition(|(_, check)| check.awaits_monitor());
     let groups = [
         (
             retained,
@@ -251,6 +262,13 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
             "The service is below its minimum, so they stay in DNS. Repair them.",
         ),
         (maintenance, "maintenance", "in maintenance", WireTrouble::END_MAINTENANCE),
+        (
+            not_run,
+            "checks-not-run",
+            "with a check that nobody has run",
+            "Only monitors run the checks of a node without an agent. Set `monitor.allow` on an agent, and give the node \
+             the metadata external-node=true.",
+        ),
         (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
     ];
     let finding = |(group, name, state, remedy): (Vec<(&Instance, &Check)>, &str, &str, &'static str)| {

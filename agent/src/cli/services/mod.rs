@@ -1,6 +1,7 @@
 //! `services`: registers definitions with the agent, and removes them.
 
 pub(crate) mod deregister;
+mod external;
 pub(crate) mod register;
 
 use super::verb::CommandError;

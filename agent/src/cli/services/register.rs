@@ -4,23 +4,28 @@ use crate::cli::args::{text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{CommandError, Environment, Output};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(command.args(check_flags("none")).args([
-        text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
-        text("id", "ID", "Id of this instance; its name if not given"),
-        text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
-        texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
-        text("name", "NAME", "Name of the service"),
-        text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
-        text("socket", "PATH", "Unix socket of the service, instead of address and port"),
-        texts("tag", "TAG", "Tag (repeatable)"),
-        texts("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
-        super::files_argument(),
-    ]))
+    client::options(
+        command.args(check_flags("none")).args([
+            text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
+            text("id", "ID", "Id of this instance; its name if not given"),
+            text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
+            texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
+            text("name", "NAME", "Name of the service"),
+            text("node", "NAME", "A machine without an agent that has the service; monitors run its checks")
+                .value_parser(NonEmptyStringValueParser::new()),
+            text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
+            text("socket", "PATH", "Unix socket of the service, instead of address and port"),
+            texts("tag", "TAG", "Tag (repeatable)"),
+            texts("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
+            super::files_argument(),
+        ]),
+    )
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -28,6 +33,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let named = matches.get_one::<String>("name").is_some();
     if !named && matches.contains_id("check") {
         return Err(CommandError::Usage("-check needs -name; a file defines its own checks".to_owned()));
+    }
+    if !named && matches.contains_id("node") {
+        return Err(CommandError::Usage("-node needs -name, and takes no file".to_owned()));
     }
     if matches.contains_id("check-interval") && !matches.contains_id("check") {
         return Err(CommandError::Usage("-check-interval needs -check".to_owned()));
@@ -46,10 +54,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut lines = String::new();
     for (file, definition) in &definitions {
         let name = super::text(definition, "name").unwrap_or_default();
-        let body = definition.to_string().into_bytes();
-        client
-            .send_ok(reqwest::Method::PUT, "/v1/agent/service/register", &[], body)
-            .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
+        if let Some(node) = matches.get_one::<String>("node") {
+            super::external::register(&client, node, definition.clone())?;
+        } else {
+            client
+                .send_ok(reqwest::Method::PUT, "/v1/agent/service/register", &[], definition.to_string().into_bytes())
+                .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
+        }
         lines.push_str(&format!("Registered service: {name}\n"));
     }
     Ok(Output { stderr, ..Output::text(lines) })
