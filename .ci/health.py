@@ -67,7 +67,9 @@ def dropped(*rules):
 def start(host):
     config = f"secure/server{host - 10}" if host in SERVERS else f"etc{host}"
     flags = [f"-config-dir={config}", f"-node=n{host}", f"-bind={ip(host)}", f"-client={ip(host)}", f"-data-dir=data{host}"]
-    agents[host] = spawn(host, "lictor", "agent", *flags, "-grpc-port=8502", '-hcl=check_flap_half_life="10s"', group=host)
+    # The brake would spare the agents that lose gossip, so that the minimum had nothing to do.
+    flags += ["-grpc-port=8502", '-hcl=check_flap_half_life="10s"', "-hcl=mass_failure_brake=false"]
+    agents[host] = spawn(host, "lictor", "agent", *flags, group=host)
 
 
 def kill(host):
@@ -247,6 +249,81 @@ def databases():
     within(4, "Redis has no master", lambda: not resolve("redis") and "MASTERDOWN" in str(api("health/node/redis")))
 
 
+def protocols():
+    """Roles, passwords, PgBouncer, Redis Cluster and MariaDB, as checks of an agent."""
+    programs = Path(max(glob.glob("/usr/lib/postgresql/*/bin")))
+    host = ip(EXTERNAL + 2)
+
+    def finds(url, reason=None):
+        api("agent/check/register", {"Name": "db", "TCP": url.replace("HOST", host), "Interval": "1s", "Timeout": "1s"})
+
+        def holds():
+            check = api("agent/checks")["db"]
+            assert "sword" not in check["Output"]
+            return (check["Status"] == "passing") == (reason is None) and (reason or "Success") in check["Output"]
+
+        within(20, f"{url}: {reason or 'passes'}", holds)
+        api("agent/check/deregister/db", {})
+
+    for name, owner in ("primary", "postgres"), ("replica", "postgres"), ("maria", "mysql"):
+        os.mkdir(name, 0o700)
+        shutil.chown(name, owner)
+    run(programs / "initdb", "--no-sync", "primary", user="postgres")
+    with open("primary/pg_hba.conf", "a") as rules:
+        rules.write("host all,replication all all trust\n")
+    primary = spawn("primary", programs / "postgres", "-D", "primary", "-h", host, "-k", "", user="postgres")
+    finds("postgres://HOST?role=primary")
+    run(programs / "pg_basebackup", "-h", host, "-D", "replica", "-R", "-N", "-c", "fast", user="postgres")
+    spawn("replica", programs / "postgres", "-D", "replica", "-h", host, "-p", "5433", "-k", "", user="postgres")
+    finds("postgres://HOST:5433?role=replica")
+    finds("postgres://HOST:5433?role=primary", "is a replica")
+    Path("users").write_text('"postgres" ""\n')
+    settings = f"listen_addr={host}\nunix_socket_dir=\nauth_type=trust\nauth_file=users\nadmin_users=postgres"
+    Path("pooler.ini").write_text(f"[databases]\npostgres=host={host}\n[pgbouncer]\n{settings}\n")
+    spawn("pooler", "pgbouncer", "pooler.ini", user="postgres")
+    for url in "HOST:6432?role=primary", "nobody@HOST:6432", "HOST:6432/none", "HOST:6432/pgbouncer":
+        finds(f"postgres://{url}")
+    assert not re.search("reset by peer|unexpected EOF", Path("primary.log").read_text())
+    primary.send_signal(signal.SIGINT)
+    primary.wait()
+    finds("postgres://HOST:6432", "TCP check")
+    run(programs / "pg_ctl", "-D", "replica", "promote", user="postgres")
+    finds("postgres://HOST:5433?role=primary")
+
+    spawn("locked", "redis-server", "--bind", host, "--requirepass", "sword/fish")
+    spawn("orphan", "redis-server", "--bind", host, "--port", "6380", "--replicaof", host, "1")
+    spawn("shard", "redis-server", "--bind", host, "--port", "6381", "--cluster-enabled", "yes")
+    finds("redis://HOST")
+    finds("redis://HOST?role=primary", "asks for a password")
+    finds("redis://:sword%2Ffish@HOST?role=primary")
+    finds("redis://default:sword@HOST", "WRONGPASS")
+    finds("redis://HOST:6380", "without a link")
+    finds("redis://HOST:6381", "CLUSTERDOWN")
+    for monitor in MONITORS:
+        Path(f"etc{monitor}/logins.json").write_text(json.dumps({"monitor": {"logins": [f"redis://:sword%2Ffish@{host}"]}}))
+        agents[monitor].send_signal(signal.SIGHUP)
+    run("lictor", "services", "register", "-node=cache", f"-address={host}", "-name=cache", f"-check=redis://{host}?role=primary")
+    within(45, "monitors log in", lambda: resolve("cache") == {host})
+    assert "sword" not in str([api("health/node/cache"), api("agent/self", host=MONITORS[0])])
+
+    options = "--no-defaults", f"--datadir={os.path.abspath('maria')}", "--user=mysql"
+    run("mariadb-install-db", *options)
+    socket = f"--socket={os.path.abspath('maria/socket')}"
+    spawn("maria", "mariadbd", *options, socket, f"--bind-address={host}", "--max-connect-errors=1", "--performance-schema")
+
+    def sql(statement):
+        return run("mariadb", "--no-defaults", socket, "-NBe", statement).strip()
+
+    finds("mysql://HOST")
+    sql("CREATE USER lictor; CREATE USER locked IDENTIFIED BY 'x'")
+    sql("INSTALL SONAME 'auth_ed25519'; CREATE USER signer IDENTIFIED VIA ed25519 USING PASSWORD('x'); FLUSH HOSTS")
+    # The host cache leaves out 127.0.0.1, which is the source of connections to other loopback addresses.
+    run("ip", "route", "replace", "table", "local", "local", host, "dev", "lo", "src", host)
+    for user in "lictor", "locked", "signer", "nobody":
+        finds(f"mysql://{user}@HOST")
+    assert sql("SELECT SUM(sum_connect_errors) FROM performance_schema.host_cache") == "0"
+
+
 def allow():
     serve(EXTERNAL)
     serve(OUTSIDE)
@@ -274,5 +351,5 @@ def scale():
 
 run("lictor", "secure", "init", *(f"-server={ip(host)}" for host in SERVERS))
 ROOT = Path("secure/operator/management-token").read_text().strip()
-for step in set_up, minimum, reachability, databases, allow, scale:
+for step in set_up, minimum, reachability, databases, protocols, allow, scale:
     step()

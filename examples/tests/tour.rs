@@ -285,12 +285,14 @@ async fn the_commands_of_other_pages_work() {
         let commands = blocks(&page(&name));
         if !commands.is_empty() {
             let folder = Folder::new(&name.replace('/', "-"));
-            let flags = if name == "docs/access-control.md" {
-                "-hcl 'acl { enabled = true default_policy = \"deny\" }'"
-            } else {
-                ""
+            let with_acls = || Block::agent("-hcl 'acl { enabled = true default_policy = \"deny\" }'");
+            let log_in = r#"export CONSUL_HTTP_TOKEN=$(lictor acl bootstrap | awk '$1 == "SecretID:" { print $2 }')"#;
+            let mut blocks = match name.as_str() {
+                "docs/access-control.md" => vec![with_acls()],
+                "docs/databases.md" => vec![with_acls(), Block::new(log_in, &[])],
+                _ => vec![Block::agent("")],
             };
-            let blocks: Vec<Block> = std::iter::once(Block::agent(flags)).chain(commands).collect();
+            blocks.extend(commands);
             check(&folder.0, &blocks).await;
         }
     }
