@@ -81,7 +81,7 @@ async fn one_command_registers_a_monitored_service_and_may_be_repeated() {
     assert_eq!(register("db1"), "Registered service: db\n");
     until("the agent's node", async || run("catalog nodes TOKEN").contains("app").then_some(())).await;
     assert!(register("app").contains("is not external"));
-    until("the finding", async || run("doctor TOKEN db").contains("nobody has run").then_some(())).await;
+    until("the finding", async || run("doctor TOKEN db").contains("has never run").then_some(())).await;
 
     let token = secure.service_token("db").await;
     let config = json!({"monitor": {"allow": [ip]}, "acl": {"tokens": {"monitor": token}}});

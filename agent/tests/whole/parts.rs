@@ -140,5 +140,5 @@ async fn an_agent_at_rest_has_one_connection_and_opens_another_for_a_large_view(
     until("db", async || dig::resolve(client.ip, "db.service.consul", RecordType::A).await?.1.pop()).await;
     assert_eq!(server_connections(&client), 1, "its own write and a small view");
     assert_eq!(dig::resolve(client.ip, WEB, RecordType::A).await.unwrap().1, ["10.0.0.1"]);
-    assert!(server_connections(&client) > 1);
+    assert_eq!(server_connections(&client), 2);
 }

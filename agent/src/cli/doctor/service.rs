@@ -265,7 +265,7 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
         (
             not_run,
             "checks-not-run",
-            "with a check that nobody has run",
+            "with a check that has never run",
             "Only monitors run the checks of a node without an agent. Set `monitor.allow` on an agent, and give the node \
              the metadata external-node=true.",
         ),
