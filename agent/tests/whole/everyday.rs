@@ -84,7 +84,9 @@ async fn each_gateway_and_scraper_is_woken_by_the_changes_that_it_acts_on() {
         let mut watchers = Vec::new();
         for target in woken {
             let current = index(&secure, &client, &token, target).await;
-            let (secure, client, token) = (&secure, &client, &token);
+            let secure = &secure;
+            let client = &client;
+            let token = &token;
             watchers.push(async move {
                 let next = index(secure, client, token, &format!("{target}&index={current}&wait=5m")).await;
                 assert!(next > current, "{change}: {target}");
