@@ -259,7 +259,7 @@ def protocols():
 
         def holds():
             check = api("agent/checks")["db"]
-            assert "sword" not in check["Output"]
+            assert "tuna" not in check["Output"]
             return (check["Status"] == "passing") == (reason is None) and (reason or "Success") in check["Output"]
 
         within(20, f"{url}: {reason or 'passes'}", holds)
@@ -290,21 +290,22 @@ def protocols():
     run(programs / "pg_ctl", "-D", "replica", "promote", user="postgres")
     finds("postgres://HOST:5433?role=primary")
 
-    spawn("locked", "redis-server", "--bind", host, "--requirepass", "sword/fish")
+    spawn("locked", "redis-server", "--bind", host, "--requirepass", "tuna/fish")
     spawn("orphan", "redis-server", "--bind", host, "--port", "6380", "--replicaof", host, "1")
     spawn("shard", "redis-server", "--bind", host, "--port", "6381", "--cluster-enabled", "yes")
     finds("redis://HOST")
     finds("redis://HOST?role=primary", "asks for a password")
-    finds("redis://:sword%2Ffish@HOST?role=primary")
-    finds("redis://default:sword@HOST", "WRONGPASS")
+    finds("redis://:tuna%2Ffish@HOST?role=primary")
+    finds("redis://default:tuna@HOST", "WRONGPASS")
     finds("redis://HOST:6380", "without a link")
     finds("redis://HOST:6381", "CLUSTERDOWN")
     for monitor in MONITORS:
-        Path(f"etc{monitor}/logins.json").write_text(json.dumps({"monitor": {"logins": [f"redis://:sword%2Ffish@{host}"]}}))
+        Path(f"etc{monitor}/logins.json").write_text(json.dumps({"monitor": {"logins": [f"redis://:tuna%2Ffish@{host}"]}}))
         agents[monitor].send_signal(signal.SIGHUP)
-    run("lictor", "services", "register", "-node=cache", f"-address={host}", "-name=cache", f"-check=redis://{host}?role=primary")
+    service = "-node=cache", f"-address={host}", "-name=cache", f"-check=redis://{host}?role=primary"
+    run("lictor", "services", "register", f"-http-addr={ip(CLIENT)}:8500", f"-token={ROOT}", *service)
     within(45, "monitors log in", lambda: resolve("cache") == {host})
-    assert "sword" not in str([api("health/node/cache"), api("agent/self", host=MONITORS[0])])
+    assert "tuna" not in str([api("health/node/cache"), api("agent/self", host=MONITORS[0])])
 
     options = "--no-defaults", f"--datadir={os.path.abspath('maria')}", "--user=mysql"
     run("mariadb-install-db", *options)
