@@ -6,7 +6,7 @@
 use super::outage::{self, KnownRows};
 use super::{remote, rows};
 use crate::authorize::identify_locally;
-use crate::forward::confirmed_view;
+use crate::forward::{confirmed_view, servers};
 use crate::host::{Host, sleep, unless};
 use crate::rpc::wan::WanError;
 use crate::state::State;
@@ -107,7 +107,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
             let view = state.cache().cached(host, scope, max_age);
-            let needs_no_fetch = view.is_some() || state.cache().lock().is_offline();
+            let needs_no_fetch = view.is_some() || self.is_offline();
             return Ok(if needs_no_fetch { self.client_rows(scope, view) } else { None });
         }
         let view = host.view();
@@ -151,6 +151,16 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let Origin::Remote(RemoteRows { datacenter, .. }) = &rows.origin else { return None };
         let translate = self.state.federation().translates();
         (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
+    }
+
+    /// Whether a fetch is hopeless. The subscription notices servers only after its backoff, so one failure of it must
+    /// not make answers incomplete.
+    fn is_offline(&self) -> bool {
+        let has_servers = !servers(self.host).is_empty();
+        let mut entries = self.state.cache().lock();
+        entries.note_servers(has_servers);
+        let is_lasting = entries.silence(self.host.now()).is_some_and(|silence| silence >= STALE);
+        entries.is_offline() && (is_lasting || !has_servers)
     }
 
     fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {

@@ -184,6 +184,7 @@ impl ClientCache {
                 _ => {}
             }
             let Ok((update, rows)) = response else { continue };
+            self.lock().set_offline(false);
             let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();
             *newest = self.admit(host, &token, update, rows);
             if denied || newest.as_ref().is_some_and(|view| view.age <= max_age) {

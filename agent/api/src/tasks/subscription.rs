@@ -86,16 +86,11 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     let mut better_server = None;
     let mut attempts = 0_u32;
-    let mut had_servers = false;
     loop {
         let leadership = host.leadership();
         let started = host.now();
         let token = cache.token(host);
-        let has_servers = !forward::servers(host).is_empty();
-        // Servers that have just appeared are likely to respond.
-        if !std::mem::replace(&mut had_servers, has_servers) {
-            cache.lock().set_offline(!has_servers);
-        }
+        cache.lock().note_servers(!forward::servers(host).is_empty());
         let waits_if_not_ready = attempts < NOT_READY_ATTEMPTS_MAX && forward::is_in_large_cluster(host);
         let connection = connect(host, cache, &token, better_server.take(), waits_if_not_ready).await;
         attempts = if matches!(connection, Err(ConnectError::NotReady)) { attempts + 1 } else { 0 };

@@ -95,6 +95,7 @@ pub struct Entries {
     resubscribe: bool,
     /// Whether no server is reachable, so that a fetch would only wait for its timeout.
     offline: bool,
+    has_servers: bool,
     position: Position,
     /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
     evicted_index: Index,
@@ -158,6 +159,13 @@ impl Entries {
     pub(crate) fn has_few_missing_names(&self, now: Instant) -> bool {
         let in_use = |view: &&CachedView| view.is_live() && view.is_missing() && now.since(view.used) <= IDLE;
         self.views.values().filter(in_use).count() < FEW_MISSING_NAMES
+    }
+
+    /// Notes whether gossip shows any server. Those that have just appeared are likely to respond.
+    pub(crate) fn note_servers(&mut self, has_servers: bool) {
+        if !std::mem::replace(&mut self.has_servers, has_servers) {
+            self.set_offline(!has_servers);
+        }
     }
 
     pub(crate) const fn is_offline(&self) -> bool {
