@@ -156,6 +156,9 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     /// Whether a fetch is hopeless. The subscription notices servers only after its backoff, so one failure of it must
     /// not make answers incomplete.
     fn is_offline(&self) -> bool {
+        if !self.state.cache().lock().is_offline() {
+            return false;
+        }
         let has_servers = !servers(self.host).is_empty();
         let mut entries = self.state.cache().lock();
         entries.note_servers(has_servers);
