@@ -1,5 +1,6 @@
 //! One xDS stream of a client outside the mesh: checks its token, and watches the services that it requests.
 
+use super::quota::{Quota, Share};
 use super::status::{Code, Status};
 use super::stream::{NEXT_STREAM_ID, invalid, ticks};
 use super::watches::Watches;
@@ -23,9 +24,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Interval;
 
-/// Maximum number of watched targets over all streams. Each may need a blocking query.
-const TARGETS_MAX: usize = 16_384;
-static TARGETS: Semaphore = Semaphore::const_new(TARGETS_MAX);
+/// The watched targets of all streams. Each may need a blocking query.
+static TARGETS: Quota = Quota::new(20_480);
 /// Maximum number of streams that watch nothing, so that callers without any permission cannot use up all streams.
 const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
@@ -52,8 +52,10 @@ pub(super) struct DiscoveryStream {
     body: Incoming,
     session: Session,
     updates: SelectAll<Updates>,
-    /// One of [`TARGETS`] for each watch, or else one of [`IDLE`] from the next tick on.
-    permits: Vec<SemaphorePermit<'static>>,
+    /// One for each watch.
+    shares: Vec<Share>,
+    /// Without a watch, one of [`IDLE`] from the next tick on.
+    idle_permit: Option<SemaphorePermit<'static>>,
     ticks: Interval,
 }
 
@@ -70,7 +72,8 @@ impl DiscoveryStream {
             body,
             session: Session::default(),
             updates: SelectAll::new(),
-            permits: Vec::new(),
+            shares: Vec::new(),
+            idle_permit: None,
             ticks: ticks(),
         }
     }
@@ -123,8 +126,8 @@ impl DiscoveryStream {
             self.settings = settings;
             self.resubscribe()?;
         }
-        if self.permits.is_empty() {
-            self.permits.push(IDLE.try_acquire().map_err(|_exhausted| {
+        if self.shares.is_empty() && self.idle_permit.is_none() {
+            self.idle_permit = Some(IDLE.try_acquire().map_err(|_exhausted| {
                 let message = format!("{IDLE_MAX} xDS streams read no service already; use a token with service:read");
                 Status::new(Code::ResourceExhausted, message)
             })?);
@@ -136,12 +139,13 @@ impl DiscoveryStream {
     fn resubscribe(&mut self) -> Result<(), Status> {
         let Some(StreamPermissions { granted, are_known }) = &self.permissions else { return Ok(()) };
         let mut updates = SelectAll::new();
-        self.permits.clear();
+        self.shares.clear();
+        self.idle_permit = None;
         for name in self.session.names().map(str::to_owned).collect::<Vec<_>>() {
             match Target::parse(&name, &self.settings) {
                 Some(target) if granted.service_read(target.service()) => {
-                    self.permits.push(TARGETS.try_acquire().map_err(|_exhausted| {
-                        let message = format!("this agent serves {TARGETS_MAX} xDS targets already; use another agent");
+                    self.shares.push(TARGETS.take(&self.token).ok_or_else(|| {
+                        let message = "this token has its share of this agent's xDS targets already; use another agent";
                         Status::new(Code::ResourceExhausted, message)
                     })?);
                     if !granted.reads_any(lictor_catalog::acl::Resource::Node) {

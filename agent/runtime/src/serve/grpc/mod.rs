@@ -5,6 +5,7 @@
 
 mod connection;
 mod discovery;
+mod quota;
 mod status;
 mod stream;
 mod watches;
