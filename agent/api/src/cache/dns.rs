@@ -153,17 +153,14 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
     }
 
-    /// Whether a fetch is hopeless. The subscription notices servers only after its backoff, so one failure of it must
-    /// not make answers incomplete.
     fn is_offline(&self) -> bool {
-        if !self.state.cache().lock().is_offline() {
+        let cache = self.state.cache();
+        // Listing the servers is too costly for every miss.
+        if !cache.lock().is_offline() {
             return false;
         }
         let has_servers = !servers(self.host).is_empty();
-        let mut entries = self.state.cache().lock();
-        entries.note_servers(has_servers);
-        let is_lasting = entries.silence(self.host.now()).is_some_and(|silence| silence >= STALE);
-        entries.is_offline() && (is_lasting || !has_servers)
+        cache.lock().is_fetch_hopeless(has_servers, self.host.now())
     }
 
     fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {

@@ -168,6 +168,13 @@ impl Entries {
         }
     }
 
+    /// Whether a look-up should be answered without trying the servers. The subscription notices them only after its backoff, so
+    /// one failure of it must not make answers incomplete.
+    pub(crate) fn is_fetch_hopeless(&mut self, has_servers: bool, now: Instant) -> bool {
+        self.note_servers(has_servers);
+        self.offline && (!has_servers || self.silence(now).is_some_and(|silence| silence >= STALE))
+    }
+
     pub(crate) const fn is_offline(&self) -> bool {
         self.offline
     }
