@@ -24,7 +24,7 @@ use uuid::Uuid;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
-/// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster.
+/// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, and typed results of checks.
 pub const FEATURE_LEVEL: u32 = 14;
 
 /// The feature level from which on there is a journal.
@@ -64,8 +64,9 @@ const BRIDGE_LEVEL: u32 = 13;
 /// The feature level of [`RestoreCommand::CommitAsSuccessor`].
 #[doc(hidden)]
 pub const SUCCESSOR_LEVEL: u32 = 14;
-/// The feature level from which a minimum prefers live nodes, and protects only instances that can return.
-pub(crate) const LIVENESS_LEVEL: u32 = 14;
+/// The feature level from which a minimum ranks instances by their node and their [`Contact`](crate::health::Contact).
+#[doc(hidden)]
+pub const LIVENESS_LEVEL: u32 = 14;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -184,7 +185,7 @@ impl Command {
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
-            Self::Health(_) => return HEALTH_LEVEL,
+            Self::Health(command) => return command.level(),
             Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,
             Self::Replication(_) => return REPLICATION_LEVEL,

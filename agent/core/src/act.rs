@@ -65,6 +65,9 @@ pub enum AgentAction {
     Rejoin(Vec<SocketAddr>),
     /// Sets the services that are exempt from `deregister_critical_service_after`.
     Protect(Vec<lictor_catalog::model::ServiceId>),
+    /// Sets the services to which a minimum applies.
+    #[doc(hidden)]
+    SetMinimums(Vec<lictor_catalog::model::ServiceName>),
     /// On a server: shows, holds or finishes an upgrade.
     Upgrade(UpgradeOrder),
     /// On a server: when agents have last talked to any server, by node ID. The first report switches the brake on mass

@@ -284,6 +284,10 @@ impl Agent {
                 self.registry.protect(&services);
                 effects.push(done);
             }
+            AgentAction::SetMinimums(services) => {
+                self.registry.set_minimums(now, &services);
+                effects.push(done);
+            }
             AgentAction::ReportContacts { collected_at, contacts } => {
                 let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
                 effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });

@@ -370,6 +370,10 @@ impl LocalRegistry {
         self.local.protect(services);
     }
 
+    pub(crate) fn set_minimums(&mut self, now: Instant, services: &[lictor_catalog::model::ServiceName]) {
+        self.local.set_minimums(now, services, &mut self.local_effects);
+    }
+
     /// No server could be reached: changes are answered at once until one can.
     pub const fn servers_away(&mut self) {
         self.servers = ServerReachability::Unreachable;

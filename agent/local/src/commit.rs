@@ -157,27 +157,32 @@ impl Local {
             None => (spec.status.unwrap_or_default(), String::new(), None),
         };
         let flaps = previous.map(|old| old.flaps).unwrap_or_default();
-        let row = self.with_labels(Check {
-            id: spec.id.clone(),
-            name: spec.name.clone(),
-            status,
-            notes: spec.notes.clone(),
-            output,
-            service_id: spec.service_id.clone(),
-            kind: spec.kind.word().to_owned(),
-            interval: spec.interval,
-            timeout: spec.timeout,
-            exposed_port: self.exposure.ports.get(&key).copied().unwrap_or_default(),
-            definition: placement.marker(&spec.service_id),
-            ..Check::default()
-        });
+        let row = self.with_labels(
+            Check {
+                id: spec.id.clone(),
+                name: spec.name.clone(),
+                status,
+                notes: spec.notes.clone(),
+                output,
+                service_id: spec.service_id.clone(),
+                kind: spec.kind.word().to_owned(),
+                interval: spec.interval,
+                timeout: spec.timeout,
+                exposed_port: self.exposure.ports.get(&key).copied().unwrap_or_default(),
+                definition: placement.marker(&spec.service_id),
+                ..Check::default()
+            }
+            .with_contact(previous.and_then(|old| old.row.typed_contact())),
+        );
+        let service_name = row.service_name.folded();
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
         let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|existing| **existing == *spec);
         if spec.deregister_after.is_some() {
             self.schedule_reaping(now);
         }
-        let entry =
-            LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
+        let from_file = origin == Origin::File;
+        let contact = previous.and_then(|old| old.contact);
+        let entry = LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file, critical_since, flaps, contact };
         self.insert_check(key.clone(), entry);
         self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
@@ -186,7 +191,7 @@ impl Local {
         }
         // Registering an unchanged check again must not make it run more often than its interval.
         if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
-            effects.extend(self.scheduler.begin(now, &key, spec, None).map(Effect::Stop));
+            effects.extend(self.scheduler.begin_for(service_name, now, &key, spec, None).map(Effect::Stop));
             self.scheduler.start_from(&key, status);
         }
         true
@@ -200,8 +205,14 @@ impl Local {
             Some(row) => maintenance::check(&row.id, reason),
         };
         let row = self.with_labels(row);
-        let entry =
-            LocalCheck { spec: None, from_file: false, critical_since: Some(now), row, flaps: Flaps::default() };
+        let entry = LocalCheck {
+            spec: None,
+            from_file: false,
+            critical_since: Some(now),
+            row,
+            flaps: Flaps::default(),
+            contact: None,
+        };
         self.insert_check(entry.row.id.folded(), entry);
         true
     }

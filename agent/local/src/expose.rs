@@ -33,6 +33,13 @@ impl Exposure {
         self.proxies.keys()
     }
 
+    pub(super) fn proxy_of(&self, service: &Service) -> Option<&Proxy> {
+        self.proxies.values().find(|proxy| {
+            *folded(&proxy.destination_service_id) == *service.id.folded()
+                && *folded(&proxy.destination_service_name) == *service.name.folded()
+        })
+    }
+
     /// Notes the definition of a service, or its removal.
     pub(super) fn define(&mut self, key: &Key, service: Option<&Service>) {
         match service.filter(|service| service.kind == ServiceKind::ConnectProxy).and_then(Proxy::of) {

@@ -8,6 +8,7 @@ mod alias;
 mod change;
 pub mod checks;
 mod commit;
+mod contact;
 mod credential;
 mod effect;
 mod expose;

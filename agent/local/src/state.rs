@@ -9,6 +9,7 @@
 //! over its row.
 
 use super::change::{Change, Refused};
+use super::contact::Contacts;
 use super::effect::{Effect, Ticket, Write};
 use super::expose::Exposure;
 use super::ports::Ports;
@@ -17,7 +18,7 @@ use super::record::{Record, RecordKey, RecordKind, State};
 use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
-use lictor_catalog::health::{REFUSALS, is_refusal};
+use lictor_catalog::health::{Contact, REFUSALS};
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Node, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +105,8 @@ pub(super) struct LocalCheck {
     pub(super) from_file: bool,
     pub(super) critical_since: Option<Instant>,
     pub(super) flaps: Flaps,
+    /// What its last run has found at the address that it connects to.
+    pub(super) contact: Option<Contact>,
 }
 
 /// This agent's services and checks.
@@ -132,6 +135,7 @@ pub struct Local {
     pub(super) drains: BTreeMap<Key, Option<Instant>>,
     pub(super) ports: Ports,
     pub(super) exposure: Exposure,
+    pub(super) contacts: Contacts,
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
@@ -165,6 +169,7 @@ impl Local {
             drains: BTreeMap::new(),
             ports: Ports::default(),
             exposure: Exposure::default(),
+            contacts: Contacts::default(),
             changed: false,
             published: Published::default(),
             reap_at: None,
@@ -266,6 +271,9 @@ impl Local {
 
     /// Takes the outcome of a probe, and updates its check's status and output.
     pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome, effects: &mut Vec<Effect>) {
+        if let Some((key, contact)) = self.scheduler.current_key_of(run).zip(outcome.contact()) {
+            self.note_contact(&key, contact);
+        }
         if let Some(CheckResult { key, status, output }) = self.scheduler.outcome(now, run, outcome) {
             let output = if self.options.discard_output { String::new() } else { output };
             let last = self.checks.get(&key).map(|check| check.row.status);
@@ -273,6 +281,7 @@ impl Local {
                 (Some(status), _) => {
                     let (status, output) = self.damp_flapping(now, &key, status, output);
                     self.set_status(now, &key, status, output, effects);
+                    self.note_report(&key);
                 }
                 // The probe could not be made: only the output changes.
                 (None, Some(last)) => self.set_status(now, &key, last, output, effects),
@@ -338,17 +347,19 @@ impl Local {
     fn touch(&mut self, service: &Key) {
         self.changed = true;
         self.touched.insert(Arc::clone(service));
+        self.contacts.stale.insert(Arc::clone(service));
         if !self.aliases.is_empty() {
             self.stale_alias_targets.insert(Arc::clone(service));
         }
     }
 
-    /// Ends every operation: updates exposed checks and aliases, starts the checks that are due, and reports if the view
+    /// Ends every operation: updates exposed checks, aliases and contacts, starts the checks that are due, and reports if the view
     /// has changed.
     #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
         self.update_aliases(now, effects);
+        self.update_contacts(now, effects);
         for start in self.scheduler.start_due(now, self.options.output_max) {
             let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());
             effects.push(Effect::Start { run: start.run, check, probe: start.probe });
@@ -380,6 +391,7 @@ impl Local {
         let (status, output) = self.damp_flapping(now, &key, status, output);
         self.scheduler.beat(now, &key);
         self.set_status(now, &key, status, output, effects);
+        self.note_report(&key);
         if before == status {
             // The status is the same, but the deadline has moved.
             self.persist_status(&key, effects);
@@ -402,8 +414,8 @@ impl Local {
         }
         // A flapping check is not critical continuously, so the time until deregistration starts again.
         check.critical_since = check.critical_since.map(|_| now);
-        // The catalog must not retain an instance that refuses connections, and recognizes one by its output.
-        if is_refusal(&check.row.kind, &output) {
+        // Feature level 13 recognizes a closed port only by the output.
+        if check.contact == Some(Contact::Closed) {
             (worst, format!("{FLAPPING_OUTPUT} Its last result: {}", REFUSALS[0]))
         } else {
             (worst, FLAPPING_OUTPUT.to_owned())

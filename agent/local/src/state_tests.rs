@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod contact;
 mod mesh;
 
 const SECOND: Duration = Duration::from_secs(1);

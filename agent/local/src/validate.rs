@@ -75,9 +75,7 @@ impl Local {
 
     /// Whether a client may register a check.
     fn validate_definition(&self, spec: &CheckSpec) -> Result<(), Refused> {
-        if spec.id.belongs_to_other(&spec.service_id) {
-            return Err(Refused::InvalidCheck(format!("the ID {:?} is reserved for another instance", &*spec.id)));
-        }
+        spec.id.ensure_unreserved(&spec.service_id).map_err(|reserved| Refused::InvalidCheck(reserved.to_string()))?;
         spec.kind.ensure_known_scheme().map_err(|invalid| Refused::InvalidCheck(invalid.to_string()))?;
         self.ensure_runnable(spec, Origin::Api)
     }

@@ -1,6 +1,8 @@
 //! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300
 //! seeds.
 
+mod fleet;
+
 use crate::net::Endpoint;
 use crate::network_tests::each_seed;
 use crate::production::Token;
@@ -21,8 +23,8 @@ fn address(node: usize) -> String {
     format!("10.9.0.{node}:80")
 }
 
-/// Each client agent has an instance of `web`, whose minimum is 50 %.
-fn cluster(algorithm: Algorithm, seed: u64, is_probed: bool) -> World {
+/// The minimum of `web` is 50 %.
+fn with_minimum(algorithm: Algorithm, seed: u64, is_probed: bool) -> World {
     let mut world = World::production(Setup::new(algorithm, seed, 3, CLIENTS.len()));
     world.run(10 * SECOND);
     let meta = json!({"lictor-min-available": "50%", "lictor-probe": is_probed.to_string()});
@@ -31,6 +33,12 @@ fn cluster(algorithm: Algorithm, seed: u64, is_probed: bool) -> World {
         "/v1/config",
         &json!({"Kind": "service-defaults", "Name": "web", "Meta": meta}).to_string(),
     );
+    world
+}
+
+/// Each client agent has an instance of `web`.
+fn cluster(algorithm: Algorithm, seed: u64, is_probed: bool) -> World {
+    let mut world = with_minimum(algorithm, seed, is_probed);
     for node in CLIENTS {
         world.serve_web(node, Endpoint::Open);
         let check = json!({"HTTP": format!("http://{}", address(node)), "Interval": "1s", "Timeout": "1s", "DeregisterCriticalServiceAfter": "1m"});

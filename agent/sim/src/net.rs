@@ -1,6 +1,7 @@
 //! The simulated network with its partitions, delays and losses, and the endpoints of checks.
 
 use lictor_base::rng::Rng;
+use lictor_catalog::health::Contact;
 use lictor_local::checks::{CapturedOutput, Outcome, Probe};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -80,7 +81,9 @@ impl Net {
             | Probe::Udp { address, timeout }
             | Probe::Grpc { address, timeout, .. }
             | Probe::H2ping { address, timeout, .. } => (address, *timeout),
-            Probe::Expect { probe, .. } | Probe::Login { probe, .. } => return self.probe(probe),
+            Probe::Expect { probe, .. } | Probe::Login { probe, .. } | Probe::Charged { probe, .. } => {
+                return self.probe(probe);
+            }
             Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
             Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } => {
@@ -90,12 +93,13 @@ impl Net {
         let http = matches!(probe, Probe::Http { .. });
         let answered =
             |code: u16| Outcome::Answered { code, reason: format!("{code}"), body: CapturedOutput::default() };
+        let failure = |cause, contact| Outcome::Failure { cause: format!("dial tcp {target}: {cause}"), contact };
         match self.endpoints.get(target).copied().unwrap_or(Endpoint::Refuses) {
             Endpoint::Status(code) if http => (quick, answered(code)),
             Endpoint::Open if http => (quick, answered(200)),
             Endpoint::Status(_) | Endpoint::Open => (quick, Outcome::Connected),
-            Endpoint::Refuses => (quick, Outcome::Failed(format!("dial tcp {target}: connect: connection refused"))),
-            Endpoint::Hangs => (timeout, Outcome::Failed(format!("{target}: timed out"))),
+            Endpoint::Refuses => (quick, failure("connect: connection refused", Contact::Closed)),
+            Endpoint::Hangs => (timeout, failure("timed out", Contact::Silent)),
         }
     }
 }

@@ -3,12 +3,17 @@
 //! While fewer instances pass than the minimum, the store *retains* failing ones, and discovery includes them. A retained
 //! instance is read with one more check, its marker. So partial stores carry the decision in a format that every release reads.
 
+mod compat;
+mod contact;
 mod settings;
 mod target;
 
+pub use compat::{REFUSALS, is_refusal};
+pub use contact::Contact;
 pub(crate) use settings::Settings;
 pub use target::{Subject, Target, TargetBasis, Test};
 
+use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};
 use crate::model::{Check, CheckDefinition, CheckId, Index, NodeName, Service, Status, folded};
 use crate::query::Instance;
 use serde::{Deserialize, Serialize};
@@ -18,13 +23,6 @@ const MARKER: &str = "_retained";
 pub(crate) const REACHABLE: &str = "_reachable";
 /// The header that holds the [extra fields](CheckDefinition::extra) as JSON. Earlier releases pass it on unchanged.
 pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
-/// The suffixes of check outputs that mean that the connection was refused.
-pub const REFUSALS: [&str; 4] = [
-    "connect: connection refused",
-    "read: connection refused",
-    "connect: no route to host",
-    "connect: no such file or directory",
-];
 
 /// A decision of the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,14 +51,29 @@ pub enum Decision {
     Unknown,
     /// The instance, or the node of a ping, has been critical for too long.
     Deregister,
+    /// As [`Self::Status`], for a check that does not pass.
+    Failure(Status, String, Contact),
 }
 
-/// Whether an output says that the connection of a check of this kind was refused. A response may quote the refusal of a
-/// dependency, which does not count.
-pub fn is_refusal(kind: &str, output: &str) -> bool {
-    matches!(kind, "http" | "tcp" | "udp" | "grpc" | "h2ping")
-        && REFUSALS.iter().any(|refusal| output.ends_with(refusal))
-        && !["HTTP ", "rpc error"].iter().any(|response| output.starts_with(response))
+impl HealthCommand {
+    pub(crate) fn level(&self) -> u32 {
+        let is_typed = |verdict: &Verdict| matches!(verdict.decision, Decision::Failure(..));
+        match self {
+            Self::Verdicts(verdicts) if verdicts.iter().any(is_typed) => LIVENESS_LEVEL,
+            Self::Verdicts(_) | Self::Expire => HEALTH_LEVEL,
+        }
+    }
+}
+
+impl Decision {
+    /// The status and the output that it sets.
+    pub(crate) fn result(&self) -> Option<(Status, &str, Option<Contact>)> {
+        match self {
+            Self::Status(status, output) => Some((*status, output, None)),
+            Self::Failure(status, output, contact) => Some((*status, output, Some(*contact))),
+            Self::Unknown | Self::Deregister => None,
+        }
+    }
 }
 
 impl Check {
@@ -92,14 +105,20 @@ impl Check {
     }
 }
 
+/// The ID of a check that lictor derives from another instance.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the ID {:?} is reserved for another instance", &**.0)]
+#[doc(hidden)]
+pub struct ReservedId(CheckId);
+
 impl CheckId {
-    /// Whether lictor derives it from the ID of an instance other than this one.
+    /// Refuses it for a check of this instance if lictor derives it from the ID of another.
     #[doc(hidden)]
-    pub fn belongs_to_other(&self, service_id: &str) -> bool {
+    pub fn ensure_unreserved(&self, service_id: &str) -> Result<(), ReservedId> {
         let id = folded(self);
-        let Some((prefix, instance)) = id.split_once(':') else { return false };
+        let Some((prefix, instance)) = id.split_once(':') else { return Ok(()) };
         let is_derived = [MARKER, REACHABLE].contains(&prefix) || Self::from(&*id).is_maintenance();
-        is_derived && instance != &*folded(service_id)
+        if is_derived && instance != &*folded(service_id) { Err(ReservedId(self.clone())) } else { Ok(()) }
     }
 }
 

@@ -1,7 +1,8 @@
 //! What monitors check: external nodes by consul-esm's conventions, and the addresses of instances.
 
-use super::{Decision, REACHABLE, Verdict};
+use super::{Contact, Decision, REACHABLE, Verdict};
 use crate::acl::{Access, Authorizer, Resource};
+use crate::command::LIVENESS_LEVEL;
 use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, ServiceId, Status};
 use crate::store::{PoolKey, Store, mix};
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,7 @@ pub struct Target {
     subject: Subject,
     test: Test,
     check: Check,
+    contact: Contact,
     is_recorded: bool,
     takes_verdicts: bool,
 }
@@ -82,6 +84,12 @@ impl Target {
     /// Its status in the catalog.
     pub fn status(&self) -> Option<Status> {
         self.is_recorded.then_some(self.check.status)
+    }
+
+    /// What its check has last found.
+    #[doc(hidden)]
+    pub const fn contact(&self) -> Contact {
+        self.contact
     }
 
     /// `false` for a passing instance that is only tested for comparison with the failing ones.
@@ -185,6 +193,7 @@ impl Store {
             ..Check::default()
         };
         let mut takes_verdicts = true;
+        let mut contact = Contact::Unknown;
         let (test, created, check, status) = match &subject {
             Subject::Node if has_flag(node, "external-probe") && self.is_external(node) => {
                 let stored = self.check(&node.name, PING_CHECK).filter(|check| check.service_id.is_empty());
@@ -194,13 +203,17 @@ impl Store {
             }
             Subject::Check(id) if **id != *PING_CHECK && self.is_external(node) => {
                 let mut check = Check::clone(self.check(&node.name, id)?);
+                contact = check.contact();
+                if self.feature_level() >= LIVENESS_LEVEL {
+                    check = check.with_contact(None);
+                }
                 let created = check.create_index;
                 let status = check.status;
                 let definition = check.definition.take().filter(|definition| is_periodic(definition))?;
                 (Test::Check(definition), created, check, Some(status))
             }
             Subject::Instance(id) => {
-                let instance = self.service(&node.name, id).filter(|instance| instance.port != 0)?;
+                let instance = self.service(&node.name, id).filter(|instance| self.can_be_probed(instance))?;
                 let (status, verdicts_apply) = self.retention.reachability(instance)?;
                 takes_verdicts = verdicts_apply;
                 let check = Check {
@@ -222,6 +235,6 @@ impl Store {
             postcard::to_extend(&(&node.name, &subject, &check.service_id, &check.service_name, &test), Vec::new())
                 .ok()?;
         let id = identity.into_iter().map(u64::from).fold(mix(0, created.0), mix);
-        Some(Target { id, subject, test, check, is_recorded: status.is_some(), takes_verdicts })
+        Some(Target { id, subject, test, check, contact, is_recorded: status.is_some(), takes_verdicts })
     }
 }

@@ -236,10 +236,14 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
 }
 
 fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
+    let is_proxy = |instance: &&Arc<Service>| instance.kind == crate::model::ServiceKind::ConnectProxy;
     store.retention.pools.iter().filter_map(move |(key, pool)| {
         let shortfall = Some(store.retention.shortfall(key)).filter(|shortfall| *shortfall > 0)?;
         let service = store.config_entries().get(crate::mesh::Kind::ServiceDefaults, &key.service)?.entry.name();
         let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
+        let members = store.services.of_name(&key.service).chain(store.services.in_mesh(&key.service).filter(is_proxy));
+        let (passing, of) =
+            store.retention.count(key, members.filter(|one| Uncounted(permissions).node_read(&one.node)));
         let cause = Cause::BelowMinimum {
             service: permissions.service_read(service).then(|| service.into())?,
             of_proxies: key.of_proxies,
@@ -248,9 +252,9 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
                 .filter_map(instance)
                 .filter(|(_, one)| may_read_instance(permissions, one))
                 .collect(),
-            passing: pool.passing,
-            minimum: pool.passing + shortfall,
-            of: pool.active,
+            passing,
+            minimum: passing + shortfall,
+            of,
         };
         Some(Trouble {
             cause,

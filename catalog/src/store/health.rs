@@ -2,12 +2,13 @@
 
 use super::apply::Change;
 use super::key::Key;
-use super::retention::{PoolKey, Row, State};
+use super::retention::{Liveness, PoolKey, Row, State};
 use super::{Store, Watch};
 use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};
-use crate::health::{Decision, HealthCommand, Settings, Subject, Verdict, is_refusal};
+use crate::health::{Contact, Decision, HealthCommand, Settings, Subject, Verdict};
 use crate::mesh::{Kind, Proxy};
-use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, Status, folded};
+use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, ServiceName, Status, folded};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// An instance that fails twice within this log time is flapping.
@@ -17,16 +18,10 @@ fn key_of(instance: &Arc<Service>) -> Key<2> {
     Key([instance.node.folded(), instance.id.folded()])
 }
 
-/// The state that one check gives its instance.
-fn state_of(check: &Arc<Check>) -> State {
-    match check.status {
-        Status::Passing => State::Passing,
-        _ if check.id.is_maintenance() => State::Maintenance,
-        // The check of a node connects to something other than the instance.
-        _ if !check.service_id.is_empty() && is_refusal(&check.kind, &check.output) => State::Closed,
-        Status::Warning => State::Warning,
-        Status::Critical => State::Critical,
-    }
+/// The folded ID of the instance that a proxy stands for.
+fn destination_of(instance: &Service) -> Option<Arc<str>> {
+    let proxy = Some(instance).filter(|instance| instance.kind == ServiceKind::ConnectProxy).and_then(Proxy::of)?;
+    Some(folded(&proxy.destination_service_id).into())
 }
 
 #[doc(hidden)]
@@ -48,8 +43,18 @@ impl Store {
 
     /// Whether the service of any instance on this node has a minimum.
     pub fn has_minimum_on(&self, node: &str) -> bool {
-        super::key::under(&self.retention.rows, [&*folded(node)])
-            .any(|row| self.retention.settings_of(&row.pool).minimum(1) > 0)
+        super::key::under(&self.retention.rows, [&*folded(node)]).any(|row| self.has_minimum(row))
+    }
+
+    /// The services on this node to which a minimum applies.
+    pub fn minimums_on(&self, node: &str) -> Vec<ServiceName> {
+        if self.retention.rows.is_empty() {
+            return Vec::new();
+        }
+        let has_minimum =
+            |instance: &&Arc<Service>| self.retention.row(instance).is_some_and(|row| self.has_minimum(row));
+        let names: BTreeSet<_> = self.services_of(node).filter(has_minimum).map(|instance| &instance.name).collect();
+        names.into_iter().cloned().collect()
     }
 
     pub fn has_health_settings(&self) -> bool {
@@ -89,6 +94,35 @@ impl Store {
 }
 
 impl Store {
+    fn has_minimum(&self, row: &Row) -> bool {
+        self.retention.settings_of(&row.pool).minimum(1) > 0
+    }
+
+    /// The state that one check gives its instance.
+    fn state_of(&self, check: &Check) -> State {
+        let contact = || match self.feature_level {
+            LIVENESS_LEVEL.. => check.contact(),
+            _ => Contact::from_output(&check.kind, &check.output),
+        };
+        match check.status {
+            Status::Passing => State::Passing,
+            _ if check.id.is_maintenance() => State::Maintenance,
+            // The check of a node connects to something other than the instance.
+            _ if !check.service_id.is_empty() && contact() == Contact::Closed => State::Closed,
+            Status::Warning => State::Warning,
+            Status::Critical => State::Critical,
+        }
+    }
+
+    /// Whether monitors may expect to reach it. A program behind a proxy should listen only on loopback.
+    pub(crate) fn can_be_probed(&self, instance: &Service) -> bool {
+        let is_behind_proxy = || {
+            let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
+            proxies.any(|proxy| destination_of(proxy) == Some(instance.id.folded()))
+        };
+        instance.port != 0 && (self.feature_level < LIVENESS_LEVEL || !is_behind_proxy())
+    }
+
     pub(crate) fn marker(&self, instance: &Service) -> Option<Arc<Check>> {
         Some(Arc::new(Check::marker(instance, self.retention.row(instance)?.retained?)))
     }
@@ -114,16 +148,30 @@ impl Store {
         {
             self.update_health_settings(row.entry.name(), change);
         }
-        for (key, row) in self.retention.rows.clone() {
-            self.put_row(&key, Some(row), change);
+        if self.feature_level >= LIVENESS_LEVEL {
+            change.instances.extend(self.retention.rows.keys().cloned());
         }
     }
 
     /// Sets the field of a row that is not stored.
-    pub(super) fn with_node_state(&self, Key([node, _]): &Key<2>, row: Row) -> Row {
+    pub(super) fn with_liveness(&self, Key([node, id]): &Key<2>, row: Row) -> Row {
+        let is_ranked = self.feature_level >= LIVENESS_LEVEL && matches!(row.state, State::Warning | State::Critical);
+        let Some(instance) = self.services.get(node, id).filter(|_| is_ranked) else {
+            return Row { liveness: Liveness::default(), ..row };
+        };
         let gossip = self.checks.get(node, &folded(SERF_HEALTH)).filter(|check| check.service_id.is_empty());
-        let has_failed = gossip.is_some_and(|check| check.status == Status::Critical);
-        Row { has_failed_node: has_failed && !row.has_departed() && self.feature_level >= LIVENESS_LEVEL, ..row }
+        let has_live_node = gossip.is_none_or(|check| check.status != Status::Critical);
+        let own = self.checks.of_instance(node, id);
+        let failing = own.iter().chain(self.checks_behind(instance)).filter(|check| check.status != Status::Passing);
+        // If only its node has a failing check, its own have reached it.
+        let without_failure = if own.is_empty() { Contact::Unknown } else { Contact::Responds };
+        let contact = failing.map(|check| check.contact()).min().unwrap_or(without_failure);
+        Row { liveness: Liveness { has_live_node, contact }, ..row }
+    }
+
+    /// The checks of the instance that a proxy stands for. Its alias check does not show why they fail.
+    fn checks_behind(&self, proxy: &Service) -> &[Arc<Check>] {
+        destination_of(proxy).map_or(&[], |id| self.checks.of_instance(&proxy.node.folded(), &id))
     }
 
     pub(super) fn update_health_settings(&mut self, name: &str, change: &mut Change) {
@@ -153,7 +201,7 @@ impl Store {
         let Some(probe) = self.checks.of_instance(node, id).iter().find(|check| check.is_reachability()) else {
             return;
         };
-        let pool = self.services.get(node, id).filter(|instance| instance.port != 0).and_then(|one| self.pool_of(one));
+        let pool = self.services.get(node, id).filter(|one| self.can_be_probed(one)).and_then(|one| self.pool_of(one));
         if !pool.is_some_and(|pool| self.retention.settings_of(&pool).is_probed) {
             self.remove_check(node, &probe.id.folded(), change);
             self.edit_row(key, change, |row| row.reachability = None);
@@ -191,13 +239,9 @@ impl Store {
         let pool = self.pool_of(instance)?;
         let own = self.checks.of_instance(node, id);
         let checks = || self.checks.of_instance(node, "").iter().chain(own);
-        let mut state = checks().map(state_of).max().unwrap_or_default();
-        if state != State::Passing
-            && instance.kind == ServiceKind::ConnectProxy
-            && let Some(proxy) = Proxy::of(instance)
-        {
-            // A proxy's alias check does not show why its service fails, so the service's own checks are read.
-            let states = self.checks.of_instance(node, &folded(&proxy.destination_service_id)).iter().map(state_of);
+        let mut state = checks().map(|check| self.state_of(check)).max().unwrap_or_default();
+        if state != State::Passing {
+            let states = self.checks_behind(instance).iter().map(|check| self.state_of(check));
             state = states.filter(|state| *state >= State::Closed).fold(state, State::max);
         }
         let mut row = match self.retention.rows.get(key) {
@@ -238,6 +282,9 @@ impl Store {
         if self.retention.settings_of(&row.pool).is_probed {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
         }
+        if self.feature_level >= LIVENESS_LEVEL {
+            row.reachability = row.reachability.filter(|_| self.can_be_probed(instance));
+        }
         Some(row)
     }
 
@@ -250,7 +297,7 @@ impl Store {
     }
 
     fn put_row(&mut self, key: &Key<2>, new: Option<Row>, change: &mut Change) {
-        let new = new.map(|row| self.with_node_state(key, row));
+        let new = new.map(|row| self.with_liveness(key, row));
         let old = self.retention.rows.get(key);
         if old == new.as_ref() {
             return;
@@ -275,8 +322,19 @@ impl Store {
     /// pools.
     pub(super) fn update_retention(&mut self, change: &mut Change) {
         let mut instances = std::mem::take(&mut change.instances);
+        if self.feature_level >= LIVENESS_LEVEL {
+            // Monitors stop testing an instance when it gets a proxy.
+            let proxies = instances.iter().filter_map(|Key([node, id])| self.services.get(node, id));
+            let destinations = proxies.filter_map(|proxy| Some(Key([proxy.node.folded(), destination_of(proxy)?])));
+            instances.extend(Vec::from_iter(destinations));
+        }
         instances.sort_unstable();
         instances.dedup();
+        // The entry may remove the last instance that shows an outage.
+        let retained =
+            instances.iter().filter_map(|key| self.retention.rows.get(key)).filter(|row| row.retained.is_some());
+        let outages: BTreeMap<_, _> =
+            retained.map(|row| (row.pool.clone(), self.retention.outage_start(&row.pool, self.time_ms))).collect();
         for key in instances {
             self.remove_unused_probe(&key, change);
             self.put_row(&key, self.compute_row(&key, change), change);
@@ -286,9 +344,17 @@ impl Store {
             self.put_row(&key, row.map(|row| Row { is_expired: true, ..row.clone() }), change);
         }
         for pool in std::mem::take(&mut change.pools) {
-            while let Some(key) = self.retention.rebalance(&pool, change.index) {
-                self.retention_changed(&key, change);
+            self.rebalance(&pool, change);
+            let outage = self.retention.outage_start(&pool, self.time_ms).or_else(|| *outages.get(&pool)?);
+            while outage.and_then(|start_ms| self.retention.promote(&pool, start_ms)).is_some() {
+                self.rebalance(&pool, change);
             }
+        }
+    }
+
+    fn rebalance(&mut self, pool: &PoolKey, change: &mut Change) {
+        while let Some(key) = self.retention.rebalance(pool, change.index) {
+            self.retention_changed(&key, change);
         }
     }
 
@@ -314,19 +380,24 @@ impl Store {
         let is_probed = |row: &Row| self.retention.settings_of(&row.pool).is_probed;
         // Without `lictor-probe`, a verdict on an address only affects retention, and creates no check.
         if matches!(subject, Subject::Instance(_)) && !self.retention.rows.get(&key).is_some_and(is_probed) {
-            let status = if let Decision::Status(status, _) = decision { Some(*status) } else { None };
+            let status = decision.result().map(|(status, ..)| status);
             self.edit_row(&key, change, |row| row.reachability = status);
             return self.bump_node(&node, change);
         }
-        match decision {
-            Decision::Status(status, output) => {
-                let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
-                self.set_check(&Check { status: *status, output: output.clone(), definition, ..check.clone() }, change);
+        if let Some((status, output, contact)) = decision.result() {
+            let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
+            let check = Check { status, output: output.to_owned(), definition, ..check.clone() };
+            let check = if self.feature_level >= LIVENESS_LEVEL { check.with_contact(contact) } else { check };
+            self.set_check(&check, change);
+        } else if *decision == Decision::Unknown {
+            self.remove_check(&node, &check.id.folded(), change);
+        } else if target.status() == Some(Status::Critical) && !self.protects_subject_of(check) {
+            match subject {
+                Subject::Node => self.remove_node(&node, change),
+                Subject::Check(_) | Subject::Instance(_) => {
+                    self.remove_service(&node, &check.service_id.folded(), change)
+                }
             }
-            Decision::Unknown => self.remove_check(&node, &check.id.folded(), change),
-            Decision::Deregister if target.status() != Some(Status::Critical) || self.protects_subject_of(check) => {}
-            Decision::Deregister if *subject == Subject::Node => self.remove_node(&node, change),
-            Decision::Deregister => self.remove_service(&node, &check.service_id.folded(), change),
         }
     }
 }

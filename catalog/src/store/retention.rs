@@ -1,7 +1,7 @@
 //! The table of instances whose service has health settings, and the choice of those that are retained.
 
 use super::key::{Key, at};
-use crate::health::Settings;
+use crate::health::{Contact, Settings};
 use crate::model::{Index, Service, Status, folded};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,7 @@ pub(super) enum State {
 pub(super) struct Row {
     pub(super) pool: PoolKey,
     pub(super) state: State,
+    /// Or has [succeeded](Retention::promote) an instance that had.
     pub(super) has_passed: bool,
     /// The log time at which it last began to fail.
     pub(super) failed_ms: Option<u64>,
@@ -46,13 +47,25 @@ pub(super) struct Row {
     pub(super) is_expired: bool,
     /// Since when it is retained.
     pub(super) retained: Option<Index>,
-    /// Follows from the checks of its node, so it is not stored.
+    /// Follows from the checks, so it is not stored.
     #[serde(skip)]
-    pub(super) has_failed_node: bool,
+    pub(super) liveness: Liveness,
 }
 
-/// The highest is retained first: one on a live node, one with a warning, a flapping one, then the latest to fail.
-type Rank = (bool, bool, bool, Option<u64>);
+/// The evidence that a failing instance can serve. The best is highest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Liveness {
+    /// Outweighs the contact, which a failed agent no longer updates.
+    pub(super) has_live_node: bool,
+    pub(super) contact: Contact,
+}
+
+impl Liveness {
+    const CONFIRMED: Self = Self { has_live_node: true, contact: Contact::Responds };
+}
+
+/// The highest is retained first: by liveness, then one with a warning, a flapping one, and the latest to fail.
+type Rank = (Liveness, bool, bool, Option<u64>);
 
 impl Row {
     /// Whether it fails, but has passed before and may still be able to serve.
@@ -64,7 +77,14 @@ impl Row {
     fn rank(&self) -> Option<Rank> {
         let is_eligible =
             self.may_serve() && self.reachability.map_or(!self.is_expired, |status| status == Status::Passing);
-        is_eligible.then_some((!self.has_failed_node, self.state == State::Warning, self.is_flapping, self.failed_ms))
+        is_eligible.then_some((self.liveness, self.state == State::Warning, self.is_flapping, self.failed_ms))
+    }
+
+    /// Whether it responds, but has not passed yet.
+    fn is_newcomer(&self) -> bool {
+        let is_reachable = self.reachability.is_none_or(|status| status == Status::Passing);
+        let is_failing = matches!(self.state, State::Warning | State::Critical);
+        !self.has_passed && is_failing && is_reachable && self.liveness == Liveness::CONFIRMED
     }
 
     /// Whether nothing shows that it is gone for good, at this log time.
@@ -90,11 +110,13 @@ impl Row {
 pub(crate) struct Pool {
     rows: usize,
     /// The number of instances that are not in maintenance.
-    pub(crate) active: usize,
-    pub(crate) passing: usize,
+    active: usize,
+    passing: usize,
     /// The instances that could be retained, but are not.
     spare: OrdSet<(Rank, Key<2>)>,
     retained: OrdSet<(Rank, Key<2>)>,
+    /// By the time at which they were first seen to fail.
+    newcomers: OrdSet<(Option<u64>, Key<2>)>,
 }
 
 impl Pool {
@@ -157,6 +179,7 @@ impl Retention {
         }
         let ranked = if row.retained.is_some() { &mut pool.retained } else { &mut pool.spare };
         update(ranked, row.rank().map(|rank| (rank, key.clone())), is_added);
+        update(&mut pool.newcomers, row.is_newcomer().then(|| (row.failed_ms, key.clone())), is_added);
         update(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
         if pool.rows == 0 {
             self.pools.remove(&row.pool);
@@ -185,6 +208,39 @@ impl Retention {
         };
         self.set(&key, Some(Row { retained, ..self.rows.get(&key)?.clone() }));
         Some(key)
+    }
+
+    /// The log time from which the best retained instance of a pool counts its retention, unless that has ended.
+    pub(super) fn outage_start(&self, pool: &PoolKey, now_ms: u64) -> Option<u64> {
+        let row = self.rows.get(&self.pools.get(pool)?.retained.get_max()?.1)?;
+        if row.reachability.is_some() {
+            return Some(now_ms);
+        }
+        row.failed_ms.filter(|ms| now_ms.saturating_sub(*ms) < RETENTION_MS)
+    }
+
+    /// While no instance of a balanced pool passes, makes a new one eligible if the pool has too few or worse ones. An instance
+    /// that is deployed during an outage cannot pass. It inherits the outage's start, so deploys do not prolong retention.
+    pub(super) fn promote(&mut self, pool: &PoolKey, outage_start_ms: u64) -> Option<()> {
+        let needed = self.shortfall(pool);
+        let Pool { retained, newcomers, .. } = self.pools.get(pool).filter(|pool| pool.passing == 0)?;
+        let has_worse = retained.get_min().is_some_and(|((liveness, ..), _)| *liveness < Liveness::CONFIRMED);
+        let (_, key) = newcomers.get_min().filter(|_| retained.len() < needed || has_worse)?.clone();
+        let row = self.rows.get(&key)?.clone();
+        self.set(&key, Some(Row { has_passed: true, failed_ms: Some(outage_start_ms), is_expired: false, ..row }));
+        Some(())
+    }
+
+    /// The numbers of passing instances, and of all outside maintenance, among those of a pool.
+    pub(crate) fn count<'a>(
+        &self,
+        pool: &PoolKey,
+        instances: impl Iterator<Item = &'a Arc<Service>>,
+    ) -> (usize, usize) {
+        let rows = instances.filter_map(|instance| self.row(instance)).filter(|row| row.pool == *pool);
+        rows.fold((0, 0), |(passing, active), row| {
+            (passing + usize::from(row.state == State::Passing), active + usize::from(row.state < State::Maintenance))
+        })
     }
 
     /// An instance that has failed, or been gone, for too long at this log time.

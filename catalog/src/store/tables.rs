@@ -375,7 +375,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| {
             each(rows, |(key, row)| {
                 let key = super::key::Key(key);
-                let row = store.with_node_state(&key, row);
+                let row = store.with_liveness(&key, row);
                 store.retention.set(&key, Some(row));
             })
         },

@@ -2,7 +2,7 @@
 
 use super::*;
 use lictor_catalog::command::{FEATURE_LEVEL, HEALTH_LEVEL};
-use lictor_catalog::health::{Decision, HealthCommand};
+use lictor_catalog::health::{Contact, Decision, HealthCommand};
 use lictor_catalog::model::CheckDefinition;
 use lictor_catalog::store::PartHistory;
 use lictor_catalog::{
@@ -46,6 +46,16 @@ impl Mesh {
             ..Check::default()
         };
         self.on_node(node, Some(Service { name: "web".into(), port: 80, ..Service::default() }), check);
+    }
+
+    fn fail(&mut self, node: usize, contact: Contact) {
+        let check = Check { id: "up".into(), service_id: "web".into(), kind: "ttl".into(), ..Check::default() };
+        let service = Service { name: "web".into(), port: 80, ..Service::default() };
+        self.on_node(node, Some(service), check.with_contact(Some(contact)));
+    }
+
+    fn remove_instance(&mut self, node: &str) {
+        self.apply(Command::Deregister(Deregister::Service(node.into(), "web".into())));
     }
 
     fn retained(&self) -> String {
@@ -165,6 +175,93 @@ fn only_instances_that_may_return_are_protected_from_level_14_on() {
     assert_eq!(protected(&mesh), [true, false, false]);
     mesh.wait(3600);
     assert_eq!(protected(&mesh), [false; 3]);
+}
+
+#[test]
+fn the_contact_ranks_instances_from_level_14_on() {
+    let mut mesh = Mesh::with_minimum("2", 4);
+    for (node, contact) in
+        [Contact::Responds, Contact::Unknown, Contact::Silent, Contact::Closed].into_iter().enumerate()
+    {
+        mesh.wait(1);
+        mesh.fail(node, contact);
+    }
+    assert_eq!(mesh.retained(), "23");
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    assert_eq!(mesh.retained(), "01");
+    assert_eq!(mesh.restored(), mesh.0);
+    mesh.set("lictor-min-available", "4").unwrap();
+    assert_eq!(mesh.retained(), "012");
+    assert_eq!(mesh.0.minimums_on("3"), ["web".into()]);
+}
+
+#[test]
+fn instances_that_are_deployed_during_an_outage_succeed_the_retained_ones() {
+    let mut mesh = Mesh::with_minimum("1", 2);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    mesh.fail(2, Contact::Responds);
+    mesh.fail(3, Contact::Silent);
+    mesh.fail(0, Contact::Responds);
+    mesh.fail(1, Contact::Responds);
+    mesh.wait(300);
+    mesh.remove_instance("1");
+    assert_eq!(mesh.retained(), "0");
+    mesh.remove_instance("0");
+    assert_eq!(mesh.retained(), "2");
+    mesh.fail(4, Contact::Responds);
+    assert_eq!(mesh.restored(), mesh.0);
+    mesh.fail(2, Contact::Closed);
+    assert_eq!(mesh.retained(), "4");
+    mesh.fail(5, Contact::Responds);
+    mesh.wait(300);
+    assert_eq!(mesh.retained(), "");
+}
+
+#[test]
+fn an_instance_that_is_starting_is_not_retained_without_an_outage() {
+    for (passing, expected) in [(0, ""), (2, "0")] {
+        let mut mesh = Mesh::with_minimum("100%", passing);
+        mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+        mesh.fail(0, Contact::Responds);
+        mesh.fail(2, Contact::Responds);
+        assert_eq!(mesh.retained(), expected);
+    }
+}
+
+#[test]
+fn a_typed_verdict_keeps_its_target() {
+    let mut mesh = Mesh::with_minimum("1", 1);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    let definition = Some(Box::new(CheckDefinition { tcp: "a:1".into(), ..CheckDefinition::default() }));
+    mesh.on_node(0, None, Check { id: "up".into(), service_id: "web".into(), definition, ..Check::default() });
+    let passes = mesh.verdict("0", Decision::Status(Status::Passing, String::new()));
+    let fails = [(Contact::Closed, ""), (Contact::Silent, "0")].map(|(contact, retained)| {
+        (mesh.verdict("0", Decision::Failure(Status::Critical, String::new(), contact)), retained)
+    });
+    for (verdict, retained) in fails {
+        assert_eq!(verdict.level(), 14);
+        mesh.apply(verdict);
+        assert_eq!(mesh.retained(), retained);
+    }
+    mesh.apply(passes);
+    assert_eq!(
+        mesh.0.check("0", "up").map(|check| (check.status, check.typed_contact())),
+        Some((Status::Passing, None))
+    );
+}
+
+#[test]
+fn monitors_test_the_proxy_of_an_instance_instead_from_level_14_on() {
+    let mut mesh = Mesh::with_minimum("0", 1);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    mesh.set("lictor-probe", "true").unwrap();
+    mesh.apply(mesh.verdict("0", Decision::Status(Status::Critical, String::new())));
+    let proxy = json!({"DestinationServiceName": "web", "DestinationServiceID": "web"}).to_string();
+    let proxy =
+        Service { name: "proxy".into(), port: 81, kind: ServiceKind::ConnectProxy, proxy, ..Service::default() };
+    mesh.on_node(0, Some(proxy), Check { id: "node".into(), status: Status::Passing, ..Check::default() });
+    assert_eq!(passing(&mesh.0).1, ["0"]);
+    assert_eq!(Vec::from_iter(mesh.0.targets_on("0").iter().map(|target| &*target.check().id)), ["_reachable:proxy"]);
 }
 
 #[test]

@@ -305,6 +305,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::SetToken { .. }
         | AgentAction::Resync
         | AgentAction::Protect(_)
+        | AgentAction::SetMinimums(_)
         | AgentAction::ReportContacts { .. }
         | AgentAction::CheckPromptness
         | AgentAction::AnnounceConditions(_)

@@ -46,8 +46,8 @@ pub enum Bad {
     Protocol(#[from] lictor_local::checks::protocol::InvalidProtocol),
     #[error("Invalid check: the Type {0:?} is reserved")]
     Reserved(String),
-    #[error("Invalid check: the ID {0:?} is reserved for another instance")]
-    ReservedId(String),
+    #[error("Invalid check: {0}")]
+    ReservedId(#[from] lictor_catalog::health::ReservedId),
 }
 
 impl From<Bad> for Reply {
@@ -91,13 +91,15 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
 
 /// Gives a check without a `Status` the one that monitors have found for the same definition.
 pub(super) fn keep_verdict(store: &Store, given: &Object<'_>, check: &mut Check) {
-    let is_unchanged = |stored: &Check| stored.definition == check.definition && stored.service_id == check.service_id;
+    let is_unchanged =
+        |stored: &Check| stored.plain_definition() == check.plain_definition() && stored.service_id == check.service_id;
     if given.string("Status").is_ok_and(|status| status.is_empty())
         && let Some(stored) = store.check(&check.node, &check.id).filter(|stored| is_unchanged(stored))
         && store.is_monitored(stored)
     {
         check.status = stored.status;
         check.output.clone_from(&stored.output);
+        check.definition.clone_from(&stored.definition);
     }
 }
 
@@ -286,9 +288,7 @@ pub(super) fn complete_check(check: Check, node: &NodeName) -> Result<Check, Bad
         if id.is_empty() {
             return Err(Bad::NoCheckName);
         }
-        if id.belongs_to_other(&check.service_id) {
-            return Err(Bad::ReservedId(id.to_string()));
-        }
+        id.ensure_unreserved(&check.service_id)?;
         return Ok(Check { id, node: node.clone(), ..check });
     }
     let named = if check.id.is_empty() { check.name } else { check.id.to_string() };

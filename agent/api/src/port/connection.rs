@@ -192,6 +192,7 @@ impl PeerConnection {
                     interval_ms: interval.as_millis() as u32,
                     server: status::of(host, name),
                     protected: monitors::protected(host, name),
+                    minimums: name.map(|name| view.store.minimums_on(name)).unwrap_or_default(),
                     removal_request: name.and_then(|name| view.store.last_removal_request(name)),
                     acl_index: view.store.acl().index(),
                     is_token_known: true,

@@ -90,6 +90,7 @@ pub enum Unary {
     Status,
     Echo,
     Monitor,
+    LegacyMonitor,
     Protected,
     /// When some agents have last talked to this server.
     Contacts,
@@ -132,6 +133,7 @@ impl Endpoint {
             STATUS => Self::Unary(Unary::Status),
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
+            rpc::monitor::LEGACY_MONITOR => Self::Unary(Unary::LegacyMonitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
@@ -161,7 +163,7 @@ impl Unary {
     pub const fn body_max(self) -> usize {
         match self {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
-            Self::Monitor => rpc::monitor::REPORT_MAX,
+            Self::Monitor | Self::LegacyMonitor => rpc::monitor::REPORT_MAX,
             Self::Contacts => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
         }
@@ -176,7 +178,7 @@ impl Unary {
             Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::Contacts | Self::Promptness => None,
+            Self::LegacyMonitor | Self::Contacts | Self::Promptness => None,
         }
     }
 
@@ -330,8 +332,10 @@ pub async fn serve<H: ClusterMember>(
             let nodes: Vec<_> = decode_request(&body)?;
             rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))
         }
-        Unary::Monitor => {
-            rpc::encode(&monitors::receive(host, connection.node(&host.view().store), decode_request(&body)?))
+        Unary::Monitor | Unary::LegacyMonitor => {
+            let is_legacy = request == Unary::LegacyMonitor;
+            let report = rpc::monitor::Report::decode(&body, is_legacy)?;
+            monitors::receive(host, connection.node(&host.view().store), report).encode(is_legacy)
         }
         Unary::Protected => rpc::encode(&monitors::protected(host, connection.node(&host.view().store))),
         Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),

@@ -118,7 +118,8 @@ pub const HOPS_MAX: u8 = 2;
 
 /// Whether a request may share a connection with a subscription. These others can be large, and are not sent twice.
 pub fn is_shared(path: &str) -> bool {
-    ![monitor::MONITOR, wan::RELAY_PART, wan::RELAY_PART_WITH_AGE, wan::RELAY_SAVE].contains(&path)
+    ![monitor::MONITOR, monitor::LEGACY_MONITOR, wan::RELAY_PART, wan::RELAY_PART_WITH_AGE, wan::RELAY_SAVE]
+        .contains(&path)
 }
 
 /// The agent that opens a connection, and its cluster.
@@ -184,8 +185,8 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED, leader::CONTACTS, leader::PROMPTNESS];
-        let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &others].concat();
+        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS];
+        let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))
     }

@@ -1,15 +1,20 @@
 //! The messages between a monitor and the leader. Votes never enter the log.
 
+use bytes::Bytes;
 use lictor_catalog::Status;
-use lictor_catalog::health::Test;
+use lictor_catalog::health::{Contact, Test};
 use lictor_catalog::model::Secret;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 
+/// A [`Report`] and the contact of each vote, with a [`Response`] and the service of each assignment.
+pub(crate) const MONITOR: &str = "/monitor/2";
 /// [`Report`], with a [`Response`].
-pub(crate) const MONITOR: &str = "/monitor";
+pub(crate) const LEGACY_MONITOR: &str = "/monitor";
 /// No request. The response has the IDs of the caller's instances whose service is below its minimum.
 pub(crate) const PROTECTED: &str = "/protected";
+pub(super) const PATHS: [&str; 3] = [MONITOR, LEGACY_MONITOR, PROTECTED];
 /// Maximum size of a report, in bytes.
 pub(crate) const REPORT_MAX: usize = 2 << 20;
 /// Maximum number of votes or assignments in a message.
@@ -33,12 +38,14 @@ pub(crate) struct Report {
 pub(crate) struct Vote {
     pub(crate) target: u64,
     pub(crate) finding: Finding,
-    /// Whether the target has ever responded to this monitor, which therefore allows its address.
-    pub(crate) has_responded: bool,
+    /// Whether this monitor has ever looked up the target's address, and allowed it.
+    pub(crate) is_allowed: bool,
     /// The time since the run ended.
     pub(crate) age: Duration,
     /// How long the status had been the same by then.
     pub(crate) duration: Duration,
+    #[serde(skip)]
+    pub(crate) contact: Contact,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +84,51 @@ pub(crate) struct Assignment {
     pub(crate) test: Test,
     /// The recorded status, from which the success and failure thresholds count.
     pub(crate) status: Option<Status>,
+    /// The folded name of the service that its runs are charged to.
+    #[serde(skip)]
+    pub(crate) service: Arc<str>,
+}
+
+impl Report {
+    pub(crate) fn encode(&self, is_legacy: bool) -> Bytes {
+        if is_legacy {
+            return super::encode(self);
+        }
+        super::encode(&(self, Vec::from_iter(self.votes.iter().map(|vote| vote.contact))))
+    }
+
+    pub(crate) fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
+        let (mut report, contacts): (Self, Vec<_>) =
+            if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
+        let mut contacts = contacts.into_iter();
+        for vote in &mut report.votes {
+            vote.contact = contacts.next().unwrap_or_else(|| Contact::from_output("tcp", &vote.finding.text));
+        }
+        Ok(report)
+    }
+}
+
+impl Response {
+    pub(crate) fn encode(&self, is_legacy: bool) -> Bytes {
+        if is_legacy {
+            return super::encode(self);
+        }
+        let assignments = if let Self::Accepted(acceptance) = self { &acceptance.assignments[..] } else { &[] };
+        super::encode(&(self, Vec::from_iter(assignments.iter().map(|assignment| &assignment.service))))
+    }
+
+    pub(crate) fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
+        let (mut response, services): (Self, Vec<_>) =
+            if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
+        if let Self::Accepted(acceptance) = &mut response {
+            let mut services = services.into_iter();
+            for Assignment { name, service, .. } in &mut acceptance.assignments {
+                // A leader of an earlier release names only the node.
+                *service = services.next().unwrap_or_else(|| name.split('/').next().unwrap_or_default().into());
+            }
+        }
+        Ok(response)
+    }
 }
 
 /// IDs are hashes, so their sum identifies a set.

@@ -110,6 +110,8 @@ pub struct HomeStatus {
     pub(crate) server: ServerStatus,
     /// The node's instances whose service is below its minimum; `None` if the server cannot tell.
     pub(crate) protected: Option<Vec<ServiceId>>,
+    /// The node's services to which a minimum applies.
+    pub(crate) minimums: Vec<lictor_catalog::model::ServiceName>,
     /// The index of the latest request to deregister one of the node's instances, if any is open.
     pub(crate) removal_request: Option<Index>,
     /// The index of the last change of any token, policy or role.

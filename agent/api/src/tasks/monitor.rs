@@ -2,11 +2,12 @@
 
 use crate::conditions::Source;
 use crate::dispatch::monitors;
+use crate::forward;
 use crate::host::{Host, sleep, unless};
-use crate::rpc::monitor::{MONITOR, Report, Response};
+use crate::rpc::Failed;
+use crate::rpc::monitor::{LEGACY_MONITOR, MONITOR, Report, Response};
 use crate::state::State;
 use crate::state::monitoring::Worker;
-use crate::{forward, rpc};
 use futures_util::future::{FutureExt as _, abortable, join};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lictor_catalog::model::{Condition, ConditionKind};
@@ -108,11 +109,10 @@ async fn send<H: Host>(host: &H, report: Report, leader: &mut Option<SocketAddr>
     if host.view().leading {
         return monitors::receive(host, Some(&host.facts().node_name), report);
     }
-    let body = rpc::encode(&report);
     for server in forward::servers_from(host, leader.take()) {
         // After a failure the votes are older than they say, so a new report is made.
-        let Ok(response) = host.request(server, MONITOR, body.clone(), TIMEOUT).await else { break };
-        match response.and_then(|response| rpc::decode(&response).ok()) {
+        let Ok(response) = request(host, server, &report).await else { break };
+        match response {
             None | Some(Response::NotLeader) => {}
             Some(response) => {
                 *leader = Some(server);
@@ -121,4 +121,14 @@ async fn send<H: Host>(host: &H, report: Report, leader: &mut Option<SocketAddr>
         }
     }
     Response::NotLeader
+}
+
+/// `None` if the server's release has no monitors.
+async fn request<H: Host>(host: &H, server: SocketAddr, report: &Report) -> Result<Option<Response>, Failed> {
+    for (path, is_legacy) in [(MONITOR, false), (LEGACY_MONITOR, true)] {
+        if let Some(response) = host.request(server, path, report.encode(is_legacy), TIMEOUT).await? {
+            return Ok(Response::decode(&response, is_legacy).ok());
+        }
+    }
+    Ok(None)
 }

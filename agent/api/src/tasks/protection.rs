@@ -1,6 +1,6 @@
 //! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no
 //! server can tell. The heartbeats of the home server bring the answer; without them, an agent with a critical service
-//! asks for it.
+//! asks for it. Also tells local state which services have a minimum.
 
 use crate::dispatch::monitors;
 use crate::host::{Host, sleep};
@@ -18,8 +18,31 @@ use std::time::Duration;
 /// Far below the minute that a service must be critical.
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the services with a minimum are read. That costs no request.
+const MINIMUMS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn run<H: Host>(host: &H) {
+    futures_util::future::join(protect(host), report_minimums(host)).await;
+}
+
+async fn report_minimums<H: Host>(host: &H) {
+    let mut applied = Vec::new();
+    loop {
+        sleep(host, MINIMUMS_INTERVAL).await;
+        let minimums = if forward::follows_log(host) {
+            Some(host.view().store.minimums_on(&host.facts().node_name))
+        } else {
+            host.state().and_then(|state| Some(state.home.heartbeat()?.status?.minimums.clone()))
+        };
+        if let Some(minimums) = minimums.filter(|minimums| *minimums != applied)
+            && host.act(AgentAction::SetMinimums(minimums.clone()), host.now() + TIMEOUT).await == Answer::Done
+        {
+            applied = minimums;
+        }
+    }
+}
+
+async fn protect<H: Host>(host: &H) {
     let mut until = BTreeMap::new();
     let mut applied = Vec::new();
     loop {

@@ -1,9 +1,10 @@
 //! What a check does: exactly one kind, found from the fields that are set.
 
+use super::address::Address;
 use super::database::Database;
 use super::http::HttpCheck;
 use super::probe::{Outcome, Probe, Verdict};
-use super::protocol::{InvalidProtocol, Pattern, ensure_known_scheme, without_credentials};
+use super::protocol::{InvalidProtocol, Pattern};
 use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
@@ -136,7 +137,7 @@ impl Kind {
     /// For new registrations only: a stored check or a file with such a mistake must not stop an agent.
     pub(crate) fn ensure_known_scheme(&self) -> Result<(), InvalidProtocol> {
         match self {
-            Self::Tcp(check) => ensure_known_scheme(&check.address),
+            Self::Tcp(check) => Address::parse(&check.address).ensure_known_scheme(),
             Self::Expect { check, .. } => check.ensure_known_scheme(),
             _ => Ok(()),
         }
@@ -158,6 +159,27 @@ impl Kind {
             Self::Expect { check, .. } => check.word(),
             Self::Ping(_) => "ping",
         }
+    }
+
+    /// The host and the port that it connects to.
+    pub(crate) fn endpoint(&self) -> Option<(String, u16)> {
+        let address = match self {
+            Self::Expect { check, .. } => return check.endpoint(),
+            Self::Http(check) => {
+                let uri = check.url.parse::<http::Uri>().ok()?;
+                let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+                format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(default_port))
+            }
+            Self::Tcp(check) => {
+                Database::parse(&check.address).ok()?.as_ref().map_or(&*check.address, Database::address).to_owned()
+            }
+            Self::Udp(check) => check.address.clone(),
+            Self::Grpc { target, .. } => grpc_target(target).0.to_owned(),
+            Self::H2ping { target, .. } => target.clone(),
+            _ => return None,
+        };
+        let (host, port) = address.rsplit_once(':')?;
+        Some((host.to_owned(), port.parse().ok()?))
     }
 
     /// A mistake in the address or the URL for which this check can never pass.
@@ -205,14 +227,16 @@ impl Kind {
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
                 // Hide credentials before splitting at the slash that begins the service: a password may contain one too.
-                let target = if target.contains('@') { &without_credentials(target) } else { target };
+                let target = if target.contains('@') { &Address::parse(target).to_string() } else { target };
                 let (address, service) = grpc_target(target);
-                let address = without_credentials(address);
+                let address = Address::parse(address).to_string();
                 Some(Probe::Grpc { address, service: service.to_owned(), tls: use_tls.then(|| tls.clone()), timeout })
             }
-            Self::H2ping { target, use_tls, tls } => {
-                Some(Probe::H2ping { address: without_credentials(target), tls: use_tls.then(|| tls.clone()), timeout })
-            }
+            Self::H2ping { target, use_tls, tls } => Some(Probe::H2ping {
+                address: Address::parse(target).to_string(),
+                tls: use_tls.then(|| tls.clone()),
+                timeout,
+            }),
             Self::Docker { container, args, .. } => {
                 Some(Probe::Docker { container: container.clone(), args: args.clone(), timeout, output_max })
             }

@@ -3,6 +3,7 @@
 //! Everything here is sans-IO: a check becomes a [`Probe`], a plain value that the runtime executes, and comes back as an
 //! [`Outcome`]. Nothing in this folder opens a socket, starts a process or reads a clock.
 
+mod address;
 pub mod alias;
 mod capture;
 pub mod database;
@@ -33,7 +34,7 @@ pub use schedule::{CheckResult, Checks, Run, Start};
 pub use script::ScriptCheck;
 pub(crate) use spec::DEREGISTER_AFTER_MIN;
 pub use spec::{CheckSpec, InvalidCheck, SpecError};
-pub(crate) use target::{Target, host_and_port};
+pub(crate) use target::{Target, host_and_port, is_host_at};
 pub use tcp::TcpCheck;
 pub use threshold::Thresholds;
 pub(crate) use ttl::expired as ttl_expired;

@@ -1,10 +1,11 @@
 //! The checks that a monitor runs for the catalog's targets.
 
+use super::address::Address;
 use super::database::Database;
-use super::protocol::{InvalidProtocol, ensure_known_scheme};
+use super::protocol::InvalidProtocol;
 use super::{CheckSpec, HttpCheck, Kind, TcpCheck, TlsOptions, UdpCheck, host_and_port};
 use lictor_catalog::health::{EXTRA_HEADER, Test};
-use lictor_catalog::model::CheckDefinition;
+use lictor_catalog::model::{CheckDefinition, ServiceId};
 use serde_json::Value;
 
 /// The first kind that a definition names. It is never a script.
@@ -24,8 +25,9 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
             tls,
         })
     } else if !tcp.is_empty() {
-        ensure_known_scheme(&tcp)?;
-        if Database::parse(&tcp)?.is_some_and(|database| database.has_password()) {
+        let address = Address::parse(&tcp);
+        address.ensure_known_scheme()?;
+        if address.database()?.is_some_and(Database::has_password) {
             return Err(InvalidProtocol::PublishedPassword);
         }
         Kind::Tcp(TcpCheck { address: tcp, use_tls: definition.tcp_use_tls, tls })
@@ -53,8 +55,7 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
         id: name.into(),
         name: String::new(),
         notes: String::new(),
-        // Runs are charged to it, and a monitor is not told the service.
-        service_id: name.split_once('/').map_or(name, |(node, _)| node).into(),
+        service_id: ServiceId::default(),
         status: None,
         token: String::new(),
         kind,

@@ -18,7 +18,7 @@ pub enum Placement {
 impl Placement {
     pub fn of(check: &Check) -> Self {
         let of_node = check.service_id.is_empty() && !check.kind.is_empty() && !check.id.is_maintenance();
-        let marked = check.definition.as_deref().is_some_and(|definition| *definition == CheckDefinition::default());
+        let marked = check.plain_definition().is_some_and(|definition| *definition == CheckDefinition::default());
         if of_node || marked { Self::Standalone } else { Self::Embedded }
     }
 

@@ -3,8 +3,10 @@
 use super::capture::CapturedOutput;
 use super::kind::TlsOptions;
 use lictor_catalog::Status;
+use lictor_catalog::health::Contact;
 use lictor_catalog::model::Secret;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One run of a check, to be executed by the runtime. Every probe ends with an [`Outcome`], at the latest shortly after
@@ -82,6 +84,11 @@ pub enum Probe {
         probe: Box<Self>,
         url: Secret,
     },
+    /// An [`Self::Expect`] probe whose matches take turns with those of other services.
+    Charged {
+        probe: Box<Self>,
+        service: Arc<str>,
+    },
 }
 
 /// The result of a probe.
@@ -111,6 +118,34 @@ pub enum Outcome {
     Expiring { outcome: Box<Self>, days: u64 },
     /// A database serves, but has denied this to the check.
     Denied(String),
+    /// As [`Self::Failed`], with what the probe has found at its address.
+    Failure { cause: String, contact: Contact },
+}
+
+#[doc(hidden)]
+impl Outcome {
+    /// `None` if it says nothing about an address.
+    pub fn contact(&self) -> Option<Contact> {
+        match self {
+            Self::Answered { .. } | Self::Connected | Self::Denied(_) => Some(Contact::Responds),
+            Self::Failure { contact, .. } => Some(*contact),
+            Self::Expiring { outcome, .. } => outcome.contact(),
+            _ => None,
+        }
+    }
+
+    /// Sets or removes the contact of a failure. Other outcomes stay as they are.
+    #[must_use]
+    pub fn with_contact(self, contact: Option<Contact>) -> Self {
+        match (self, contact) {
+            (Self::Failed(cause) | Self::Failure { cause, .. }, Some(contact)) => Self::Failure { cause, contact },
+            (Self::Failure { cause, .. }, None) => Self::Failed(cause),
+            (Self::Expiring { outcome, days }, _) => {
+                Self::Expiring { outcome: outcome.with_contact(contact).into(), days }
+            }
+            (other, _) => other,
+        }
+    }
 }
 
 /// What an outcome means.
@@ -130,7 +165,7 @@ impl Verdict {
     /// A critical verdict: for a probe that failed, or for an outcome that its kind cannot have.
     pub(super) fn failure(outcome: &Outcome) -> Self {
         let output = match outcome {
-            Outcome::Failed(cause) => cause.clone(),
+            Outcome::Failed(cause) | Outcome::Failure { cause, .. } => cause.clone(),
             other => format!("unexpected outcome of this check: {other:?}"),
         };
         Self::of(Status::Critical, output)

@@ -1,6 +1,5 @@
 //! What the checks that examine a response have in common, and `expect`.
 
-use super::database::Database;
 use regex_lite::{Regex, RegexBuilder};
 
 /// How much of a response is examined, in bytes.
@@ -79,34 +78,6 @@ pub fn quote(response: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(response[..response.len().min(QUOTE_MAX)].trim_ascii()))
 }
 
-/// Refuses the URL of a protocol that no TCP check speaks.
-pub(super) fn ensure_known_scheme(address: &str) -> Result<(), InvalidProtocol> {
-    let is_url = address.contains("://") && !address.starts_with(super::kind::UNIX);
-    if is_url && Database::parse(address)?.is_none() { Err(InvalidProtocol::Scheme) } else { Ok(()) }
-}
-
-/// The address that a check looks up and names in its output, which is published. Users try the connection strings of other
-/// programs, so everything that could be a credential becomes `***`. A usable address still leads to the same target.
-pub(super) fn without_credentials(address: &str) -> String {
-    let parsed = Database::parse(address);
-    // Where the part to hide ends; `None` if there is none.
-    let end = match &parsed {
-        // The check needs the user, and `parse` has refused a password.
-        Ok(Some(database)) if !database.has_secret_user() => None,
-        Ok(None) if address.starts_with(super::kind::UNIX) => None,
-        // Parameters may hold a password anywhere.
-        Ok(None) | Err(_) if address.contains(['?', ';', '=']) => Some(address.len()),
-        _ => address.rfind('@'),
-    };
-    let Some(end) = end else { return address.to_owned() };
-    let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
-    let start =
-        address.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map_or(0, |(scheme, _)| scheme.len() + 3);
-    // Without its password, an address that is refused for it must not become a usable one.
-    let mask = if parsed == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
-    format!("{}{mask}{}", &address[..start], &address[end..])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,30 +93,5 @@ mod tests {
         let class = |length: usize| Pattern::new(&format!("[{}]", "a".repeat(length - 2)));
         assert!(class(PATTERN_TEXT_MAX).is_ok());
         assert!(class(PATTERN_TEXT_MAX + 1).unwrap_err().to_string().contains("longer than 4096 bytes"));
-    }
-
-    #[test]
-    fn connection_strings_lose_their_credentials() {
-        for (address, shown) in [
-            ("amqp://app:secret@queue/shop", "amqp://***@queue/shop"),
-            ("redis://app:secret@cache?role=primary", "redis://***@cache?role=primary"),
-            ("postgresql+asyncpg://app:se/c@ret@db", "postgresql+asyncpg://***@db"),
-            ("postgres://app:secret@db", "postgres://***:***@db"),
-            ("nats://secret@queue:4222", "nats://***@queue:4222"),
-            ("redis://secret=@cache", "redis://***@cache"),
-            ("app:secret@tcp(db:3306)/shop", "***@tcp(db:3306)/shop"),
-            ("app:se://cret@db:1", "***@db:1"),
-            ("mysql://db:3306/shop?password=se@cret", "mysql://***"),
-            ("jdbc:postgresql://db/shop?password=secret", "***"),
-            ("Server=db;Password=secret", "***"),
-        ] {
-            assert_eq!(without_credentials(address), shown);
-        }
-        for address in
-            ["db:5432", "[::1]:80", "db", "unix:///run/app@1.sock", "postgres://app@db/shop", "redis://cache"]
-        {
-            assert_eq!(without_credentials(address), address);
-        }
-        assert_eq!(Database::parse("redis://***@cache").unwrap().unwrap().address(), "cache:6379");
     }
 }

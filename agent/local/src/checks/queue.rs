@@ -13,18 +13,18 @@ pub(super) type Entry = (Instant, Arc<str>);
 /// Who is charged for a run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
-    /// The subject of the check.
-    Subject(Arc<str>),
-    /// All checks that are new or were slow of late, since one team may have many subjects.
+    /// By its folded name.
+    Service(Arc<str>),
+    /// All checks that are new or were slow of late, since one team may have many services.
     Slow,
 }
 
 impl Holder {
-    /// How many places it may hold for each that is free. A subject without any place gets one the longest.
-    const fn ratio(&self, is_first_of_subject: bool) -> usize {
+    /// How many places it may hold for each that is free. A service without any place gets one the longest.
+    const fn ratio(&self, is_first_of_service: bool) -> usize {
         match self {
-            Self::Subject(_) => 7,
-            Self::Slow if is_first_of_subject => 31,
+            Self::Service(_) => 7,
+            Self::Slow if is_first_of_service => 31,
             Self::Slow => 15,
         }
     }

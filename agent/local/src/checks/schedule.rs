@@ -77,6 +77,8 @@ pub struct Checks {
 #[derive(Debug)]
 struct ScheduledCheck {
     spec: Arc<CheckSpec>,
+    /// The service that its runs are charged to; empty for a check of the node.
+    service: Arc<str>,
     thresholds: Thresholds,
     phase: Phase,
     /// `None` until its first run has ended.
@@ -85,7 +87,7 @@ struct ScheduledCheck {
 
 impl ScheduledCheck {
     fn holders(&self) -> [Holder; 2] {
-        [Holder::Subject(self.spec.service_id.folded()), Holder::Slow]
+        [Holder::Service(Arc::clone(&self.service)), Holder::Slow]
     }
 }
 
@@ -126,6 +128,19 @@ impl Checks {
         spec: Arc<CheckSpec>,
         first_ttl: Option<Duration>,
     ) -> Option<Run> {
+        self.begin_for(spec.service_id.folded(), now, key, spec, first_ttl)
+    }
+
+    /// As [`Self::begin`], and charges the runs to the service with this folded name.
+    #[doc(hidden)]
+    pub fn begin_for(
+        &mut self,
+        service: Arc<str>,
+        now: Instant,
+        key: &Arc<str>,
+        spec: Arc<CheckSpec>,
+        first_ttl: Option<Duration>,
+    ) -> Option<Run> {
         let stop = self.end(key);
         let phase = match &spec.kind {
             Kind::Ttl(ttl) => {
@@ -144,7 +159,7 @@ impl Checks {
         let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
         thresholds.start_from(spec.status.unwrap_or_default());
-        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, thresholds, phase, slow_until: None });
+        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, service, thresholds, phase, slow_until: None });
         stop
     }
 
@@ -168,11 +183,11 @@ impl Checks {
         self.certificate_condition().into_iter().chain(self.delay_condition())
     }
 
-    /// Names the subject with the longest wait, as the check changes all the time.
+    /// Names the service with the longest wait, as the check changes all the time.
     fn delay_condition(&self) -> Option<Condition> {
         let firsts = self.pools.iter().flat_map(|pool| pool.first_waiting().into_iter().chain(pool.first()));
         let (_, key) = firsts.min().filter(|(due, _)| self.window_start.since(*due) > DELAY_MAX)?;
-        let subject = Some(&*self.scheduled.get(key)?.spec.service_id).filter(|subject| !subject.is_empty());
+        let subject = Some(&*self.scheduled.get(key)?.service).filter(|subject| !subject.is_empty());
         let subject = subject.map_or_else(|| "this node".to_owned(), |subject| format!("{subject:?}"));
         Some(Condition::new(ConditionKind::ChecksDelayed, format!("checks of {subject} wait for other runs to end")))
     }
@@ -283,6 +298,12 @@ impl Checks {
         self.running.get(&run).map(|running| Arc::clone(&running.key))
     }
 
+    /// As [`Self::key_of`], unless the check was replaced or removed since.
+    pub(crate) fn current_key_of(&self, run: Run) -> Option<Arc<str>> {
+        let is_current = |check: &ScheduledCheck| matches!(check.phase, Phase::Running(current) if current == run);
+        self.key_of(run).filter(|key| self.scheduled.get(key).is_some_and(is_current))
+    }
+
     /// Makes a check due now, unless it is running already. `false` if it is of a kind that is never run.
     pub fn hasten(&mut self, now: Instant, key: &Arc<str>) -> bool {
         let Some(check) = self.scheduled.get_mut(key) else { return false };
@@ -321,6 +342,10 @@ impl Checks {
             let Some(probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
                 self.pools[pool].finish(&holders);
                 continue;
+            };
+            let probe = match probe {
+                Probe::Expect { .. } => Probe::Charged { probe: Box::new(probe), service: Arc::clone(&check.service) },
+                other => other,
             };
             self.last_run += 1;
             let run = Run(self.last_run);

@@ -37,9 +37,7 @@ impl Target {
 
     /// Whether the check goes to a loopback address or to one of these. Any other is not about the proxy's service.
     pub(crate) fn is_at(&self, addresses: [&str; 3]) -> bool {
-        let host = self.authority.host().trim_matches(['[', ']']);
-        let is_loopback = host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback() || ip.is_unspecified());
-        is_loopback || addresses.into_iter().chain(["localhost"]).any(|address| address.eq_ignore_ascii_case(host))
+        is_host_at(self.authority.host(), addresses)
     }
 
     /// The same check at another address. An empty host keeps the check's own.
@@ -59,6 +57,13 @@ impl Target {
         }
         kind
     }
+}
+
+/// Whether a host is a loopback address, or one of these.
+pub(crate) fn is_host_at(host: &str, addresses: [&str; 3]) -> bool {
+    let host = host.trim_matches(['[', ']']);
+    let is_loopback = host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback() || ip.is_unspecified());
+    is_loopback || addresses.into_iter().chain(["", "localhost"]).any(|address| address.eq_ignore_ascii_case(host))
 }
 
 /// With brackets around an IPv6 address.

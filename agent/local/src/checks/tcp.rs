@@ -1,9 +1,9 @@
 //! TCP checks: an established connection passes.
 
+use super::address::Address;
 use super::database::Database;
 use super::kind::TlsOptions;
 use super::probe::{Outcome, Probe, Verdict};
-use super::protocol::without_credentials;
 use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -18,17 +18,18 @@ pub struct TcpCheck {
 
 impl TcpCheck {
     pub(super) fn probe(&self, timeout: Duration) -> Probe {
-        let database = Database::parse(&self.address).ok().flatten();
-        let tls = (self.use_tls || database.as_ref().is_some_and(Database::needs_tls)).then(|| self.tls.clone());
-        let probe = Probe::Tcp { address: without_credentials(&self.address), tls, timeout };
-        match database.filter(Database::has_password) {
+        let address = Address::parse(&self.address);
+        let database = address.database().ok().flatten();
+        let tls = (self.use_tls || database.is_some_and(Database::needs_tls)).then(|| self.tls.clone());
+        let probe = Probe::Tcp { address: address.to_string(), tls, timeout };
+        match database.filter(|database| database.has_password()) {
             Some(_) => Probe::Login { probe: Box::new(probe), url: self.address.clone().into() },
             None => probe,
         }
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {
-        let success = || format!("TCP connect {}: Success", without_credentials(&self.address));
+        let success = || format!("TCP connect {}: Success", Address::parse(&self.address));
         match outcome {
             Outcome::Connected => Verdict::of(Status::Passing, success()),
             Outcome::Denied(what) => Verdict::of(Status::Passing, format!("{}, but denied: {what}", success())),

@@ -1,7 +1,7 @@
 //! UDP checks: silence passes, since most UDP services do not answer an empty datagram; a refusal does not.
 
+use super::address::Address;
 use super::probe::{Outcome, Probe, Verdict};
-use super::protocol::without_credentials;
 use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub struct UdpCheck {
 
 impl UdpCheck {
     pub(super) fn probe(&self, timeout: Duration) -> Probe {
-        Probe::Udp { address: without_credentials(&self.address), timeout }
+        Probe::Udp { address: Address::parse(&self.address).to_string(), timeout }
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {

@@ -9,7 +9,6 @@ use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
-use lictor_catalog::health::is_refusal;
 use lictor_catalog::{Check, Node, NodeCoordinate, Status};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,10 +87,6 @@ impl Sync {
         if local_row.output == remote_row.output {
             self.delayed_outputs.remove(&key);
             return false;
-        }
-        // The catalog does not retain an instance that refuses connections, so it must learn of that at once.
-        if is_refusal(&local_row.kind, &local_row.output) && !is_refusal(&remote_row.kind, &remote_row.output) {
-            return true;
         }
         let interval = self.options.check_update_interval;
         match self.delayed_outputs.until.get(&key) {

@@ -44,16 +44,6 @@ pub(crate) async fn lookup_address(address: &str, wait: Duration) -> Addresses {
     lookup(host, port, wait).await
 }
 
-/// [`lookup`] for reqwest.
-pub(crate) struct ReqwestResolver(pub(crate) Duration);
-
-impl reqwest::dns::Resolve for ReqwestResolver {
-    fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
-        let wait = self.0;
-        Box::pin(async move { Ok(Box::new(lookup(name.as_str(), 0, wait).await?.into_iter()) as _) })
-    }
-}
-
 struct Resolver {
     system: fn(&str) -> Addresses,
     names: Mutex<Names>,

@@ -16,19 +16,18 @@ use rustls::pki_types::CertificateDer;
 use std::error::Error;
 use std::fmt;
 use std::pin::pin;
-use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 /// Maximum size of a response's headers over HTTP/2, in bytes.
-pub(super) const HEADER_LIST_MAX: u32 = 400 << 10;
+const HEADER_LIST_MAX: u32 = 400 << 10;
 
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
 pub(super) struct Connection {
     sender: Sender,
     driver: Fuse<BoxFuture<'static, hyper::Result<()>>>,
-    /// The server's certificate.
-    pub(super) certificate: Option<CertificateDer<'static>>,
+    /// The server's chain.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 #[derive(Debug)]
@@ -48,18 +47,18 @@ impl Connection {
             .max_headers(HEADERS_MAX)
             .handshake(TokioIo::new(stream))
             .await?;
-        Ok(Self { sender: Sender::Http1(sender), driver: driver.boxed().fuse(), certificate: None })
+        Ok(Self { sender: Sender::Http1(sender), driver: driver.boxed().fuse(), certificates: Vec::new() })
     }
 
-    pub(super) async fn https(stream: TlsStream<TcpStream>) -> hyper::Result<Self> {
+    pub(super) async fn https(stream: TlsStream<impl Stream + 'static>) -> hyper::Result<Self> {
         let (_, tls) = stream.get_ref();
-        let certificate = tls.peer_certificates().and_then(|chain| chain.first().cloned());
+        let certificates = tls.peer_certificates().unwrap_or_default().to_vec();
         if tls.alpn_protocol() != Some(b"h2") {
-            return Ok(Self { certificate, ..Self::http1(stream).await? });
+            return Ok(Self { certificates, ..Self::http1(stream).await? });
         }
         let mut builder = http2::Builder::new(task::Executor);
         let (sender, driver) = builder.max_header_list_size(HEADER_LIST_MAX).handshake(TokioIo::new(stream)).await?;
-        Ok(Self { sender: Sender::Http2(sender), driver: driver.boxed().fuse(), certificate })
+        Ok(Self { sender: Sender::Http2(sender), driver: driver.boxed().fuse(), certificates })
     }
 
     /// Sends a request in the form of HTTP/1. The response's body arrives only within [`Self::drive`].

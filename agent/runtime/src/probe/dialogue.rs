@@ -1,10 +1,10 @@
 //! TCP checks: a connection, and perhaps a greeting or a dialogue with a database.
 
-use super::matching::matches;
 use super::{Execution, failed};
 use crate::os::clock;
 use crate::tls::Stream;
 use lictor_base::time::Instant;
+use lictor_catalog::health::Contact;
 use lictor_local::checks::database::Database;
 use lictor_local::checks::protocol::{RESPONSE_MAX, quote};
 use lictor_local::checks::{Outcome, TlsOptions};
@@ -24,7 +24,7 @@ impl Execution<'_> {
     pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, limit: Duration) -> Outcome {
         // Before the probe's own timeout, which would blame the connection.
         let deadline = clock::now() + (limit - limit / 20);
-        let failure = |cause: String| Outcome::Failed(format!("TCP check {address}: {cause}"));
+        let failure = |(cause, contact)| Outcome::Failure { cause: format!("TCP check {address}: {cause}"), contact };
         let dialogue = async {
             let Some(database) = Database::parse(address).map_err(|invalid| Outcome::Failed(invalid.to_string()))?
             else {
@@ -42,16 +42,21 @@ impl Execution<'_> {
     }
 
     /// The inner error says what the greeting was.
-    async fn expect_greeting(&self, stream: Box<dyn Stream>, deadline: Instant) -> Result<Result<(), String>, Outcome> {
-        let Some(pattern) = &self.pattern else { return Ok(Ok(())) };
+    async fn expect_greeting(
+        &self,
+        stream: Box<dyn Stream>,
+        deadline: Instant,
+    ) -> Result<Result<(), (String, Contact)>, Outcome> {
+        let Some(matcher) = &self.matcher else { return Ok(Ok(())) };
         let mut greeting = Response::new(stream, GREETING_MAX, deadline);
         while greeting.read_more().await.is_ok() {
-            if matches(pattern, greeting.bytes.clone(), deadline).await? {
+            if matcher.matches(greeting.bytes.clone(), deadline).await? {
                 return Ok(Ok(()));
             }
         }
+        let contact = greeting.contact();
         let greeting = if self.monitor.is_some() { String::new() } else { format!(" {}", quote(&greeting.bytes)) };
-        Ok(Err(format!("the greeting{greeting} does not match expect {:?}", pattern.as_str())))
+        Ok(Err((format!("the greeting{greeting} does not match expect {:?}", matcher.as_str()), contact)))
     }
 
     /// Adds the password of the check, or the one that a monitor has for this server.
@@ -83,7 +88,11 @@ impl Execution<'_> {
     }
 }
 
-async fn converse(stream: Box<dyn Stream>, database: &Database, deadline: Instant) -> Result<Outcome, String> {
+async fn converse(
+    stream: Box<dyn Stream>,
+    database: &Database,
+    deadline: Instant,
+) -> Result<Outcome, (String, Contact)> {
     let mut response = Response::new(stream, RESPONSE_MAX, deadline);
     let mut sent = 0;
     let result = loop {
@@ -100,8 +109,9 @@ async fn converse(stream: Box<dyn Stream>, database: &Database, deadline: Instan
             Err(end) => break Err(format!("connected, but {end}")),
         }
     };
+    let contact = response.contact();
     response.close().await;
-    result
+    result.map_err(|cause| (cause, contact))
 }
 
 /// Why a response does not continue.
@@ -124,6 +134,10 @@ struct Response {
 impl Response {
     fn new(stream: Box<dyn Stream>, size_max: usize, deadline: Instant) -> Self {
         Self { stream: stream.take(size_max as u64), bytes: Vec::with_capacity(1024), reads: 0, deadline }
+    }
+
+    fn contact(&self) -> Contact {
+        if self.bytes.is_empty() { Contact::Silent } else { Contact::Responds }
     }
 
     async fn read_more(&mut self) -> Result<(), End> {

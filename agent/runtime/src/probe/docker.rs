@@ -233,7 +233,7 @@ mod tests {
         let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
         assert!(matches!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
-        let Outcome::Failed(why) = run(&unfinished, "ssh://a", "web", &args, 100).await else {
+        let Outcome::Failure { cause: why, .. } = run(&unfinished, "ssh://a", "web", &args, 100).await else {
             panic!("not supported")
         };
         assert!(why.contains("DOCKER_HOST must be"), "{why}");
@@ -254,21 +254,25 @@ mod tests {
         let args = ["check".to_owned(), "it".to_owned()];
         let output = CapturedOutput { tail: b"slow disk".to_vec(), total: 9 };
         assert_eq!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
-        let Outcome::Failed(why) = run(&unfinished, &host, "gone", &args, 100).await else {
+        let Outcome::Failure { cause: why, .. } = run(&unfinished, &host, "gone", &args, 100).await else {
             panic!("no such container")
         };
         assert!(why.ends_with(": 404 Not Found: No such container: gone"), "{why}");
-        let Outcome::Failed(why) = run(&unfinished, &host, "a/../web", &args, 100).await else { panic!("not a name") };
+        let Outcome::Failure { cause: why, .. } = run(&unfinished, &host, "a/../web", &args, 100).await else {
+            panic!("not a name")
+        };
         assert!(why.ends_with("name is invalid"), "{why}");
         for is_second in [false, true] {
-            let Outcome::Failed(why) = run(&unfinished, &host, "stuck", &args, 100).await else {
+            let Outcome::Failure { cause: why, .. } = run(&unfinished, &host, "stuck", &args, 100).await else {
                 panic!("it never ends")
             };
             assert_eq!(why.contains("still runs"), is_second, "{why}");
         }
         server.abort();
         std::fs::remove_file(&socket).unwrap();
-        let Outcome::Failed(why) = run(&unfinished, &host, "web", &args, 100).await else { panic!("no Docker") };
+        let Outcome::Failure { cause: why, .. } = run(&unfinished, &host, "web", &args, 100).await else {
+            panic!("no Docker")
+        };
         assert!(why.starts_with("Docker at ") && why.ends_with(": no such file or directory"), "{why}");
     }
 }

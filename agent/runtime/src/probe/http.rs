@@ -1,35 +1,31 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
-use super::connection::{Connection, Failure, HEADER_LIST_MAX};
-use super::matching::matches;
+use super::connection::{Connection, Failure};
+use super::matching::Matcher;
 use super::pool::{ClearGuard, LIFETIME, Target};
+use super::proxy::{self, basic_credentials};
 use super::{Execution, failed};
 use crate::limits::HEADERS_MAX;
 use crate::net::dial;
-use crate::net::lookup::ReqwestResolver;
 use crate::os::clock;
 use crate::os::socket::keep_alive;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::Request;
-use lictor_base::time::Instant;
-use lictor_config::dial::with_host;
-use lictor_local::checks::protocol::{Pattern, RESPONSE_MAX};
-use lictor_local::checks::{Outcome, Tail, TlsOptions};
-use lictor_pki::client;
-use percent_encoding::percent_decode_str;
-use reqwest::header::{
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, HeaderMap,
     HeaderName, HeaderValue, LOCATION, PROXY_AUTHORIZATION, TRANSFER_ENCODING, USER_AGENT,
 };
-use reqwest::redirect::Policy;
-use reqwest::{Body, Client, Method, Proxy, Response, StatusCode, Url};
-use std::borrow::Cow;
+use hyper::{Method, Request, Response, StatusCode};
+use lictor_base::time::Instant;
+use lictor_catalog::health::Contact;
+use lictor_config::dial::with_host;
+use lictor_local::checks::protocol::RESPONSE_MAX;
+use lictor_local::checks::{Outcome, Tail, TlsOptions};
+use lictor_pki::client;
+use reqwest::Url;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -53,7 +49,7 @@ pub(super) struct HttpProbe<'a> {
     pub(super) output_max: usize,
     /// When the check times out.
     pub(super) until: Instant,
-    pub(super) pattern: Option<&'a Arc<Pattern>>,
+    pub(super) matcher: Option<&'a Matcher>,
 }
 
 impl HttpProbe<'_> {
@@ -62,6 +58,16 @@ impl HttpProbe<'_> {
         self.headers.iter().any(|(name, values)| {
             CONNECTION == **name && matches!(&values[..], [value] if value.eq_ignore_ascii_case(KEEP_ALIVE))
         })
+    }
+
+    fn request(&self, url: &Url, method: &Method, headers: &HeaderMap) -> Result<Request<Full<Bytes>>, Failure> {
+        let mut request = Request::new(Full::new(Bytes::from(self.body.clone())));
+        request.method_mut().clone_from(method);
+        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+        *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
+        request.headers_mut().clone_from(headers);
+        request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
+        Ok(request)
     }
 
     fn target(&self, url: &Url, address: SocketAddr) -> Target {
@@ -84,24 +90,17 @@ impl Execution<'_> {
             .unwrap_or_else(|error| failed(&error_prefix, ": connect", &*error))
     }
 
-    /// Sends one request without a proxy, as most checks do. Building a reqwest client would cost more than the request.
+    /// Sends one request without a proxy, as most checks do.
     async fn request_directly(
         &self,
         url: &Url,
-        method: Method,
-        mut headers: HeaderMap,
+        mut request: Request<Full<Bytes>>,
         probe: &HttpProbe<'_>,
         limit: Duration,
         error_prefix: &mut String,
     ) -> Result<Step, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
-        headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
-        let mut request = Request::new(Full::new(Bytes::from(probe.body.clone())));
-        *request.method_mut() = method;
-        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-        *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
-        *request.headers_mut() = headers;
         // Other requests must not be repeated when an idle connection fails.
         let keeps_alive = probe.keeps_alive() && request.method().is_safe();
         if keeps_alive {
@@ -133,7 +132,7 @@ impl Execution<'_> {
             .await?
         };
         let response = connection.send(request).await?;
-        let step = connection.drive(receive(response.map(Body::wrap).into(), url, probe)).await;
+        let step = connection.drive(receive(response, url, probe)).await;
         if let Some((target, until)) = target.zip(until) {
             self.release(target, connection, until);
         }
@@ -161,8 +160,8 @@ impl Execution<'_> {
         if response.status() == StatusCode::REQUEST_TIMEOUT {
             return None;
         }
-        self.note_certificate(connection.certificate.as_deref());
-        let step = connection.drive(receive(response.map(Body::wrap).into(), url, probe)).await;
+        self.note_certificates(&connection.certificates);
+        let step = connection.drive(receive(response, url, probe)).await;
         self.release(target, connection, until);
         Some(step)
     }
@@ -176,36 +175,37 @@ impl Execution<'_> {
     /// Sends one request through a proxy of the environment.
     async fn request_through(
         &self,
-        proxy: Url,
+        proxy: &Url,
         url: &Url,
-        method: Method,
-        headers: HeaderMap,
+        mut request: Request<Full<Bytes>>,
         probe: &HttpProbe<'_>,
         limit: Duration,
     ) -> Result<Step, Failure> {
-        // Over HTTP/2, reqwest would send the URL's host beside a different `Host`, which servers may refuse.
-        let protocols = if headers.contains_key(HOST) { &["http/1.1"] } else { client::HTTP };
-        let client = Client::builder()
-            .proxy(Proxy::custom(move |_| Some(proxy.clone())))
-            .dns_resolver(Arc::new(ReqwestResolver(limit)))
-            .redirect(Policy::none())
-            .pool_max_idle_per_host(0)
-            .tls_info(true)
-            .http1_title_case_headers()
-            .http1_allow_obsolete_multiline_headers_in_responses(true)
-            .http1_allow_spaces_after_header_name_in_responses(true)
-            .http1_ignore_invalid_headers_in_responses(true)
-            .http1_max_headers(HEADERS_MAX)
-            .http2_max_header_list_size(HEADER_LIST_MAX)
-            .tls_backend_preconfigured(self.tls_config(&probe.tls, protocols))
-            .build()?;
-        let response = client.request(method, url.clone()).headers(headers).body(probe.body.clone()).send().await?;
-        self.note_certificate(response.extensions().get().and_then(reqwest::tls::TlsInfo::peer_certificate));
-        Ok(receive(response, url, probe).await)
+        let tls = (proxy.scheme() == "https").then(|| TlsOptions { server_name: String::new(), ..probe.tls.clone() });
+        let mut stream = match self.dial(&proxy::address(proxy), tls.as_ref(), &[], limit).await {
+            Ok(stream) => stream,
+            Err(Outcome::Failure { cause, .. }) => return Err(format!("proxyconnect tcp: {cause}").into()),
+            Err(other) => return Ok(Step::Done(other)),
+        };
+        if url.scheme() == "http" && !proxy::is_socks(proxy) {
+            *request.uri_mut() = format!("http://{}{}", authority(url), request.uri()).parse()?;
+            request.headers_mut().extend(basic_credentials(proxy).map(|value| (PROXY_AUTHORIZATION, value)));
+        } else {
+            stream = proxy::tunnel(stream, proxy, url).await?;
+        }
+        let mut connection = if url.scheme() == "http" {
+            Connection::http1(stream).await?
+        } else {
+            let config = self.tls_config(&probe.tls, client::HTTP).into();
+            Connection::https(self.start_tls(stream, url.host_str().unwrap_or_default(), &probe.tls, config).await?)
+                .await?
+        };
+        let response = connection.send(request).await?;
+        Ok(connection.drive(receive(response, url, probe)).await)
     }
 
     /// A monitor uses no proxy, so that `monitor.allow` applies to every connection. Nor does a check with a TLS server name,
-    /// since reqwest verifies the host of the URL.
+    /// which is meant for one instance behind that name.
     fn proxy_for(&self, url: &Url, probe: &HttpProbe<'_>) -> Option<Url> {
         let has_server_name = url.scheme() == "https" && !probe.tls.server_name.is_empty();
         if self.monitor.is_some() || has_server_name { None } else { self.shared.proxies.of(url) }
@@ -233,18 +233,13 @@ impl Execution<'_> {
                     None => Err("URL scheme is not allowed".into()),
                 };
             }
-            if !url.username().is_empty() || url.password().is_some() {
-                let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
-                let credentials = BASE64_STANDARD.encode(Cow::from(percent_decode_str(&credentials)));
-                headers.entry(AUTHORIZATION).or_insert(format!("Basic {credentials}").parse()?);
+            if let Some(credentials) = basic_credentials(&url) {
+                headers.entry(AUTHORIZATION).or_insert(credentials);
             }
+            let request = probe.request(&url, &method, &headers)?;
             let step = match self.proxy_for(&url, &probe) {
-                Some(proxy) => {
-                    Box::pin(self.request_through(proxy, &url, method.clone(), headers.clone(), &probe, limit)).await?
-                }
-                None => {
-                    self.request_directly(&url, method.clone(), headers.clone(), &probe, limit, error_prefix).await?
-                }
+                Some(proxy) => Box::pin(self.request_through(&proxy, &url, request, &probe, limit)).await?,
+                None => self.request_directly(&url, request, &probe, limit, error_prefix).await?,
             };
             match step {
                 Step::Done(outcome) => return Ok(outcome),
@@ -275,7 +270,7 @@ fn apply_redirect(url: &mut Url, next: Url, headers: &mut HeaderMap) {
     *url = next;
 }
 
-async fn receive(response: Response, url: &Url, probe: &HttpProbe<'_>) -> Step {
+async fn receive(response: Response<Incoming>, url: &Url, probe: &HttpProbe<'_>) -> Step {
     match redirect(url, &response).filter(|_| probe.follow_redirects) {
         Some(to) => Step::Redirect { to, keeps_method: matches!(response.status().as_u16(), 307 | 308) },
         None => Step::Done(read_outcome(response, probe).await),
@@ -283,20 +278,21 @@ async fn receive(response: Response, url: &Url, probe: &HttpProbe<'_>) -> Step {
 }
 
 /// The outcome of a response, with the part of its body that arrives in time.
-async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome {
+async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -> Outcome {
     let code = response.status();
     let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {
         Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
     let mut body = Tail::new(probe.output_max);
-    let pattern = probe.pattern.filter(|_| code.is_success());
+    let pattern = probe.matcher.filter(|_| code.is_success());
     let mut start = Vec::new();
     let rest = async {
         let mut size = 0;
         while size < BODY_MAX
-            && let Ok(Some(chunk)) = response.chunk().await
+            && let Some(Ok(frame)) = response.body_mut().frame().await
         {
+            let chunk = frame.into_data().unwrap_or_default();
             size += chunk.len();
             body.push(&chunk);
             if pattern.is_some() {
@@ -311,7 +307,7 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
     // A body that never ends must leave time for the match.
     let _whole = timeout(if pattern.is_some() { left - left / 10 } else { left.min(BODY_TIME) }, rest).await;
     if let Some(pattern) = pattern {
-        match matches(pattern, start, probe.until - TIMEOUT_MARGIN).await {
+        match pattern.matches(start, probe.until - TIMEOUT_MARGIN).await {
             Ok(true) => return Outcome::Answered { code: code.as_u16(), reason, body: body.finish() },
             Ok(false) => {}
             Err(outcome) => return outcome,
@@ -319,17 +315,18 @@ async fn read_outcome(mut response: Response, probe: &HttpProbe<'_>) -> Outcome 
         let url = lictor_base::redact::url(&probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();
-        return Outcome::Failed(format!(
+        let cause = format!(
             "HTTP {} {url}: {} {reason}, but the body does not match expect {pattern:?}. Output: {body}",
             probe.method,
             code.as_u16()
-        ));
+        );
+        return Outcome::Failure { cause, contact: Contact::Responds };
     }
     Outcome::Answered { code: code.as_u16(), reason, body: body.finish() }
 }
 
 /// Where a response redirects to. As in Go, one with an empty `Location` is final.
-fn redirect(from: &Url, response: &Response) -> Option<Url> {
+fn redirect(from: &Url, response: &Response<Incoming>) -> Option<Url> {
     let to = response.headers().get(LOCATION).filter(|to| !to.is_empty() && response.status().is_redirection())?;
     from.join(std::str::from_utf8(to.as_bytes()).ok()?).ok()
 }

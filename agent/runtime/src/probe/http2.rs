@@ -4,6 +4,7 @@ use super::stream::authority;
 use super::{Execution, failed};
 use h2::{Ping, RecvStream};
 use http::{HeaderMap, Request};
+use lictor_catalog::health::Contact;
 use lictor_local::checks::{Outcome, TlsOptions};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -40,7 +41,9 @@ impl Execution<'_> {
     pub(super) async fn ping_http2(&self, address: &str, tls: Option<&TlsOptions>, limit: Duration) -> Outcome {
         let stream = match self.dial(address, tls, &["h2"], limit).await {
             Ok(stream) => stream,
-            Err(Outcome::Failed(reason)) => return Outcome::Failed(format!("Failed to dial to {address}: {reason}")),
+            Err(Outcome::Failure { cause, contact }) => {
+                return Outcome::Failure { cause: format!("Failed to dial to {address}: {cause}"), contact };
+            }
             Err(other) => return other,
         };
         let ping = async {
@@ -91,7 +94,7 @@ impl Execution<'_> {
                 body.send_data(lictor_xds::frame(&service.to_owned()), true)?;
                 let (head, body) = response.await?.into_parts();
                 let (message, trailers) = read(body).await?;
-                Ok(parse_health(&head.headers, &message, &trailers))
+                Ok(parse_health(&head.headers, &message, &trailers).with_contact(Some(Contact::Responds)))
             };
             let mut call = std::pin::pin!(call);
             let ended = tokio::select! {

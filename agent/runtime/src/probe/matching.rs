@@ -1,30 +1,90 @@
 //! Matches `expect` outside the threads that serve gossip and requests.
 //!
-//! A match can take a second, and cannot be interrupted. So each class of cost has its own turn, and cheap matches never
-//! wait for expensive ones.
+//! A match can take a second, and cannot be interrupted. So each class of cost has its own queue, where cheap matches never
+//! wait for expensive ones, and each service has one place in each queue.
 
 use crate::os::clock;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_local::checks::Outcome;
 use lictor_local::checks::protocol::{COST_CLASSES, Pattern};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-static TURNS: [Semaphore; COST_CLASSES] = [const { Semaphore::const_new(1) }; COST_CLASSES];
+static QUEUES: [Semaphore; COST_CLASSES] = [const { Semaphore::const_new(1) }; COST_CLASSES];
 
-/// The error is the outcome if there is no result by the deadline, which says nothing about the target.
-pub(super) async fn matches(pattern: &Arc<Pattern>, response: Vec<u8>, deadline: Instant) -> Result<bool, Outcome> {
-    let pattern = Arc::clone(pattern);
-    let run = async {
-        let turn = TURNS[pattern.cost_class(&response)].acquire().await.ok()?;
-        let work = move || {
-            let _turn = turn;
-            pattern.matches(&response)
+/// A service's place in each queue.
+type Places = [Semaphore; COST_CLASSES];
+
+/// The places of the services that have a run with a pattern.
+#[derive(Debug, Default)]
+pub(super) struct Turns(Mutex<BTreeMap<Arc<str>, Weak<Places>>>);
+
+/// The pattern of one run.
+pub(super) struct Matcher {
+    pattern: Arc<Pattern>,
+    places: Arc<Places>,
+}
+
+impl Turns {
+    pub(super) fn matcher(&self, pattern: Pattern, service: Arc<str>) -> Matcher {
+        let mut services = lock(&self.0);
+        let places = services.get(&service).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let places = Arc::new(std::array::from_fn(|_| Semaphore::new(1)));
+            services.retain(|_, places| places.strong_count() > 0);
+            services.insert(service, Arc::downgrade(&places));
+            places
+        });
+        Matcher { pattern: Arc::new(pattern), places }
+    }
+}
+
+impl Matcher {
+    pub(super) fn as_str(&self) -> &str {
+        self.pattern.as_str()
+    }
+
+    /// The error is the outcome if there is no result by the deadline, which says nothing about the target.
+    pub(super) async fn matches(&self, response: Vec<u8>, deadline: Instant) -> Result<bool, Outcome> {
+        let pattern = Arc::clone(&self.pattern);
+        let class = pattern.cost_class(&response);
+        let run = async {
+            let _place = self.places[class].acquire().await.ok()?;
+            let turn = QUEUES[class].acquire().await.ok()?;
+            let work = move || {
+                let _turn = turn;
+                pattern.matches(&response)
+            };
+            spawn_blocking(work).await.ok()
         };
-        spawn_blocking(work).await.ok()
-    };
-    let lack = || Outcome::Lacking("expect was not matched within the timeout; simplify the patterns".to_owned());
-    timeout(deadline.since(clock::now()), run).await.ok().flatten().ok_or_else(lack)
+        let lack = || Outcome::Lacking("expect was not matched within the timeout; simplify the patterns".to_owned());
+        timeout(deadline.since(clock::now()), run).await.ok().flatten().ok_or_else(lack)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use futures_util::stream::{FuturesUnordered, StreamExt as _};
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn a_service_waits_for_one_match_of_each_other_service() {
+        let turns = Turns::default();
+        let run = async |service: &'static str| {
+            let matcher = turns.matcher(Pattern::new("ok").unwrap(), service.into());
+            assert_eq!(matcher.matches(b"ok".to_vec(), clock::now() + Duration::from_secs(60)).await, Ok(true));
+            service
+        };
+        let runs: FuturesUnordered<_> = std::iter::repeat_n("many", 20).chain(["one"]).map(run).collect();
+        let turn = QUEUES[0].acquire().await.unwrap();
+        let mut order = runs.collect::<Vec<_>>();
+        assert!((&mut order).now_or_never().is_none());
+        drop(turn);
+        assert_eq!(order.await[..2], ["many", "one"]);
+    }
 }

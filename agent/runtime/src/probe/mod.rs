@@ -19,6 +19,7 @@ mod stream;
 
 use self::connection::Connection;
 use self::http::HttpProbe;
+use self::matching::{Matcher, Turns};
 use self::pool::Pool;
 use self::proxy::Proxies;
 use crate::net::dial;
@@ -30,6 +31,7 @@ use crate::tls::Tls;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_base::time::format_duration;
+use lictor_catalog::health::Contact;
 use lictor_config::MonitorConfig;
 use lictor_local::checks::database::Database;
 use lictor_local::checks::monitored::Unsupported;
@@ -39,6 +41,8 @@ use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
+use std::io::ErrorKind::{ConnectionRefused, HostUnreachable, NotFound};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -66,6 +70,7 @@ struct Shared {
     /// Each configuration holds the tickets of one TLS session.
     sessions: Pool<Arc<ClientConfig>>,
     connections: Pool<Connection>,
+    turns: Turns,
     expiry: Once,
     docker: docker::UnfinishedPrograms,
     log_limit: OncePerMinute,
@@ -81,6 +86,7 @@ impl Prober {
             running: Mutex::default(),
             sessions: Pool::new(pool::CAPACITY_MAX),
             connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
+            turns: Turns::default(),
             expiry: Once::new(),
             docker: docker::UnfinishedPrograms::default(),
             log_limit: OncePerMinute::new(),
@@ -90,6 +96,11 @@ impl Prober {
     /// Executes a probe in its own task and passes the outcome to `done`. The schedule that starts probes limits how
     /// many run at once.
     pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
+        self.start_with_contact(run, probe, |run, outcome| done(run, outcome.with_contact(None)));
+    }
+
+    /// As [`Self::start`], but a failure also says what was found at the address.
+    pub(crate) fn start_with_contact(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
         let (stop, stopped) = oneshot::channel();
         lock(&self.0.running).insert(run, stop);
         let mut guard = RunGuard { shared: Arc::clone(&self.0), run, done: Some(done) };
@@ -154,11 +165,13 @@ struct Execution<'a> {
     shared: &'a Shared,
     /// Set for the probes of a monitor.
     monitor: Option<&'a MonitorConfig>,
-    pattern: Option<Arc<Pattern>>,
+    matcher: Option<Matcher>,
     /// The database, with its password.
     login: Option<Database>,
     /// The days that a peer's certificate has left, if it expires soon.
     expiring: OnceLock<u64>,
+    /// Whether a monitor has found an address that it may connect to.
+    is_allowed: AtomicBool,
 }
 
 /// Why a monitor does not connect.
@@ -187,11 +200,22 @@ impl Shared {
         stopped: oneshot::Receiver<()>,
     ) -> Outcome {
         self.expiry.call_once(|| self.start_expiry());
-        let mut execution = Execution { shared: self, monitor, pattern: None, login: None, expiring: OnceLock::new() };
+        let mut execution = Execution {
+            shared: self,
+            monitor,
+            matcher: None,
+            login: None,
+            expiring: OnceLock::new(),
+            is_allowed: AtomicBool::new(false),
+        };
+        let (probe, service) = match probe {
+            Probe::Charged { probe, service } => (*probe, Some(service)),
+            other => (other, None),
+        };
         let probe = match probe {
             Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
                 Ok(pattern) => {
-                    execution.pattern = Some(Arc::new(pattern));
+                    execution.matcher = Some(self.turns.matcher(pattern, service.unwrap_or_default()));
                     *probe
                 }
                 Err(invalid) => return Outcome::Failed(invalid.to_string()),
@@ -202,12 +226,14 @@ impl Shared {
             }
             other => other,
         };
-        match (execution.execute(probe, stopped).await, execution.expiring.get()) {
-            (
-                outcome @ (Outcome::Connected | Outcome::Denied(_) | Outcome::Answered { .. } | Outcome::Failed(_)),
-                Some(&days),
-            ) => Outcome::Expiring { outcome: Box::new(outcome), days },
-            (outcome, _) => outcome,
+        let mut outcome = execution.execute(probe, stopped).await;
+        // Other monitors may refuse the address that this one has not even looked up.
+        if monitor.is_some() && !execution.is_allowed.load(Ordering::Relaxed) {
+            outcome = outcome.with_contact(None);
+        }
+        match execution.expiring.get().filter(|_| outcome.contact().is_some()) {
+            Some(&days) => Outcome::Expiring { outcome: Box::new(outcome), days },
+            None => outcome,
         }
     }
 }
@@ -255,7 +281,9 @@ impl Execution<'_> {
             }
             // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
-            Probe::Expect { .. } | Probe::Login { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
+            Probe::Expect { .. } | Probe::Login { .. } | Probe::Charged { .. } => {
+                Outcome::Failed(InvalidProtocol::Unexpected.to_string())
+            }
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
                 run_with_timeout(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
@@ -272,7 +300,7 @@ impl Execution<'_> {
                     follow_redirects,
                     output_max,
                     until,
-                    pattern: self.pattern.as_ref(),
+                    matcher: self.matcher.as_ref(),
                 };
                 run_with_timeout(timeout, timed_out(&what, timeout), stopped, self.check_http(check, timeout / 2)).await
             }
@@ -312,13 +340,15 @@ fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
     if let Some(lack) = exhaustion::of(error) {
         return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
     }
-    if let Some(error) = lictor_pki::tls_error(error) {
-        return Outcome::Failed(format!("{what}: {}", lictor_pki::describe(error)));
-    }
-    Outcome::Failed(match os_error(error) {
-        Some(refused) => format!("{what}{call}: {}", cause(refused)),
-        None => format!("{what}: {}", root_cause(error)),
-    })
+    let (cause, contact) = match (lictor_pki::tls_error(error), os_error(error)) {
+        (Some(error), _) => (format!("{what}: {}", lictor_pki::describe(error)), Contact::Responds),
+        (None, Some(error)) => {
+            let is_closed = matches!(error.kind(), ConnectionRefused | HostUnreachable | NotFound);
+            (format!("{what}{call}: {}", cause(error)), if is_closed { Contact::Closed } else { Contact::Silent })
+        }
+        (None, None) => (format!("{what}: {}", root_cause(error)), Contact::Silent),
+    };
+    Outcome::Failure { cause, contact }
 }
 
 fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
@@ -331,7 +361,7 @@ fn os_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
 }
 
 fn timed_out(what: &str, limit: Duration) -> Outcome {
-    Outcome::Failed(format!("{what}: timed out after {}", format_duration(limit)))
+    Outcome::Failure { cause: format!("{what}: timed out after {}", format_duration(limit)), contact: Contact::Silent }
 }
 
 /// The outcome of `check`, or `on_timeout` when it takes too long.

@@ -1,9 +1,24 @@
 //! The proxies in the environment, by the rules of Go: `HTTP_PROXY`, `HTTPS_PROXY`, and `NO_PROXY` for exceptions.
 //! Loopback addresses are never reached through a proxy.
 
+use super::connection::Failure;
+use crate::tls::Stream;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use hyper_util::client::legacy::connect::proxy::{SocksV4, SocksV5, Tunnel};
+use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
+use percent_encoding::percent_decode_str;
 use reqwest::Url;
+use std::future::{Ready, ready};
+use std::io;
 use std::net::IpAddr;
+use std::task::{Context, Poll};
+use tower_service::Service;
+
+const SOCKS_PORT: u16 = 1080;
 
 /// Chooses the proxy for a URL.
 #[derive(Debug, Default)]
@@ -36,7 +51,7 @@ impl Proxies {
         Self::new(&value("HTTP_PROXY"), &value("HTTPS_PROXY"), &value("NO_PROXY"))
     }
 
-    fn new(http: &str, https: &str, exceptions: &str) -> Self {
+    pub(super) fn new(http: &str, https: &str, exceptions: &str) -> Self {
         let exceptions = exceptions.split(',').filter_map(|entry| Exception::parse(entry.trim())).collect();
         Self { http: proxy(http), https: proxy(https), exceptions }
     }
@@ -54,6 +69,65 @@ impl Proxies {
         let is_loopback = host == "localhost" || address.is_some_and(|address| address.is_loopback());
         let direct = is_loopback || self.exceptions.iter().any(|exception| exception.covers(host, address, port));
         proxy.clone().filter(|_| !direct)
+    }
+}
+
+pub(super) fn is_socks(proxy: &Url) -> bool {
+    proxy.scheme().starts_with("socks")
+}
+
+/// The `host:port` of a URL.
+pub(super) fn address(url: &Url) -> String {
+    format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(SOCKS_PORT))
+}
+
+fn login(url: &Url) -> Option<[Vec<u8>; 2]> {
+    let parts = [url.username(), url.password().unwrap_or_default()];
+    (!url.username().is_empty() || url.password().is_some())
+        .then(|| parts.map(|part| percent_decode_str(part).collect()))
+}
+
+/// The user and the password of a URL, for basic authentication.
+pub(super) fn basic_credentials(url: &Url) -> Option<HeaderValue> {
+    format!("Basic {}", BASE64_STANDARD.encode(login(url)?.join(&b':'))).parse().ok()
+}
+
+/// Asks the proxy at the other end of `stream` to connect to the host of a URL. As in Go, the proxy looks it up.
+pub(super) async fn tunnel(stream: Box<dyn Stream>, proxy: &Url, url: &Url) -> Result<Box<dyn Stream>, Failure> {
+    let target: Uri = format!("{}://{}", url.scheme(), address(url)).parse()?;
+    let connector = Connector(Some(stream));
+    let stream = if proxy.scheme().starts_with("socks4") {
+        SocksV4::new(Uri::default(), connector).call(target).await?
+    } else if is_socks(proxy) {
+        let mut socks = SocksV5::new(Uri::default(), connector);
+        if let Some([user, password]) = login(proxy) {
+            socks = socks.with_auth(String::from_utf8(user)?, String::from_utf8(password)?);
+        }
+        socks.call(target).await?
+    } else {
+        let mut tunnel = Tunnel::new(Uri::default(), connector);
+        if let Some(credentials) = basic_credentials(proxy) {
+            tunnel = tunnel.with_auth(credentials);
+        }
+        tunnel.call(target).await?
+    };
+    Ok(stream.into_inner())
+}
+
+/// Gives hyper-util the connection that a check has opened.
+struct Connector(Option<Box<dyn Stream>>);
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Box<dyn Stream>>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        ready(self.0.take().map(TokioIo::new).ok_or_else(|| io::ErrorKind::NotConnected.into()))
     }
 }
 

@@ -14,11 +14,12 @@ use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::{ServerTrust, TrustStore, client};
 use rustls::Error::InvalidCertificate;
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, HandshakeKind};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -42,6 +43,7 @@ impl Execution<'_> {
         let Some((monitor, first)) = self.monitor.zip(peers.iter().min().copied()) else { return Ok(peers) };
         peers.retain(|peer| monitor.allows(peer.ip(), has_port.then(|| peer.port())));
         let not_allowed = || NotAllowed(if has_port { first.to_string() } else { first.ip().to_string() });
+        self.is_allowed.fetch_or(!peers.is_empty(), Ordering::Relaxed);
         if peers.is_empty() { Err(io::Error::other(not_allowed())) } else { Ok(peers) }
     }
 
@@ -121,17 +123,19 @@ impl Execution<'_> {
         let name = if tls.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &tls.server_name };
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, stream).await?;
-        self.note_certificate(stream.get_ref().1.peer_certificates().and_then(|chain| Some(&**chain.first()?)));
+        self.note_certificates(stream.get_ref().1.peer_certificates().unwrap_or_default());
         Ok(stream)
     }
 
-    pub(super) fn note_certificate(&self, certificate: Option<&[u8]>) {
+    pub(super) fn note_certificates(&self, chain: &[CertificateDer<'_>]) {
         let now = clock::unix_ms() / 1000;
-        let dates = certificate
-            .and_then(lictor_pki::validity)
-            .filter(|dates| dates.1 <= now || crate::tls::expires_soon(*dates, now));
-        if let Some(days) =
-            dates.map(|(_, end)| end.saturating_sub(now).div_ceil(86_400)).filter(|days| *days <= EXPIRY_DAYS_MAX)
+        let days_left = |(position, certificate): (usize, &CertificateDer<'_>)| {
+            let dates @ (_, end) = lictor_pki::validity(certificate)?;
+            // Servers go on sending expired intermediates that no client uses.
+            let is_expiring = if end <= now { position == 0 } else { crate::tls::expires_soon(dates, now) };
+            is_expiring.then(|| end.saturating_sub(now).div_ceil(86_400))
+        };
+        if let Some(days) = chain.iter().enumerate().filter_map(days_left).min().filter(|days| *days <= EXPIRY_DAYS_MAX)
         {
             let _first_stays = self.expiring.set(days);
         }

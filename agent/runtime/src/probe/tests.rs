@@ -1,4 +1,6 @@
+mod contact;
 mod keep_alive;
+mod proxies;
 
 use super::*;
 use lictor_local::checks::{CapturedOutput, TlsOptions};
@@ -303,7 +305,7 @@ async fn what_the_agent_lacks_is_no_fault_of_the_target() {
     let Outcome::Lacking(text) = failed("dial tcp a:1", ": connect", &lacks) else { panic!("the agent's own lack") };
     assert!(text.starts_with("dial tcp a:1: the agent lacks open files"), "{text}");
     let refused = io::Error::from(nix::errno::Errno::ECONNREFUSED);
-    assert!(matches!(failed("", "", &refused), Outcome::Failed(_)));
+    assert!(matches!(failed("", "", &refused), Outcome::Failure { contact: Contact::Closed, .. }));
 }
 
 #[tokio::test]
@@ -533,11 +535,12 @@ async fn http_passes_what_gos_client_passes() {
 
 #[tokio::test]
 async fn an_expensive_match_ends_with_its_timeout_and_delays_no_cheap_one() {
-    let pattern = |text| Arc::new(Pattern::new(text).unwrap());
+    let turns = Turns::default();
+    let matcher = |text| turns.matcher(Pattern::new(text).unwrap(), "web".into());
     let deadline = clock::now() + Duration::from_millis(1);
-    let expensive = matching::matches(&pattern("a{200}x"), vec![b'a'; 64 << 10], deadline).await;
+    let expensive = matcher("a{200}x").matches(vec![b'a'; 64 << 10], deadline).await;
     assert!(matches!(expensive, Err(Outcome::Lacking(_))), "{expensive:?}");
-    assert_eq!(matching::matches(&pattern("ok"), b"ok".to_vec(), clock::now() + LIMIT).await, Ok(true));
+    assert_eq!(matcher("ok").matches(b"ok".to_vec(), clock::now() + LIMIT).await, Ok(true));
 }
 
 #[tokio::test]

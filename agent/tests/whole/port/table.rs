@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 38] = [
+const TABLE: [(&str, &str); 39] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -46,6 +46,7 @@ const TABLE: [(&str, &str); 38] = [
     ("/echo", "--YYYYY"),
     // No caller is a live member, and no service has a minimum.
     ("/monitor", "--ooooo"),
+    ("/monitor/2", "--ooooo"),
     ("/protected", "--ooooo"),
     ("/save", "-------"),
     ("/save/2", "------Y"),
@@ -107,6 +108,7 @@ fn request(path: &str, token: &str) -> Bytes {
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
         "/monitor" => encode(&(token, [0_u8; 5])),
+        "/monitor/2" => encode(&(token, [0_u8; 6])),
         "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
         _ => Bytes::new(),
     }

@@ -2,9 +2,11 @@
 
 use crate::rpc::monitor::Finding;
 use lictor_base::time::Instant;
-use lictor_catalog::health::{Decision, Target, Test, is_refusal};
+use lictor_catalog::command::LIVENESS_LEVEL;
+use lictor_catalog::health::{Contact, Decision, Target, Test};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +20,8 @@ pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct ReceivedVote {
     pub(super) finding: Finding,
-    pub(super) has_responded: bool,
+    pub(super) is_allowed: bool,
+    pub(super) contact: Contact,
     pub(super) ended: Instant,
     pub(super) duration: Duration,
 }
@@ -127,19 +130,13 @@ impl Poll {
         }
         // A monitor whose look-up fails might refuse the address too.
         let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
-            && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.has_responded);
+            && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
         let may_decide = voters > 1 || !(awaits_monitors || may_refuse || within(self.shared, ABSENCE_MAX));
         let decision = match self.majority(now).filter(|_| may_decide) {
             Some((Choice::Status(status), votes)) => {
-                let output = &votes.clone().next()?.finding.text;
                 let is_overdue = |vote: &&ReceivedVote| limit.is_some_and(|limit| vote.duration > limit);
-                let is_outdated = !self.is_reachability()
-                    && votes.clone().all(|vote| vote.finding.text != check.output)
-                    && (!within(self.written, OUTPUT_INTERVAL)
-                        || check.output.is_empty()
-                        || is_refusal(&check.kind, output) != is_refusal(&check.kind, &check.output));
-                if recorded != Some(status) || is_outdated {
-                    Some(Decision::Status(status, output.clone()))
+                if let Some(update) = self.update(store, status, votes.clone(), now) {
+                    Some(update)
                 } else {
                     let is_protected = within(self.protected, RECOVERY.saturating_add(self.target.test().timing().0));
                     (2 * votes.filter(is_overdue).count() > voters && !is_protected).then_some(Decision::Deregister)
@@ -158,6 +155,34 @@ impl Poll {
         self.decided = now;
         self.written = decision.as_ref().map_or(self.written, |_| Some(now));
         decision
+    }
+
+    /// The decision that records the votes of a majority, unless the catalog has them.
+    fn update<'a>(
+        &self,
+        store: &Store,
+        status: Status,
+        votes: impl Iterator<Item = &'a ReceivedVote> + Clone,
+        now: Instant,
+    ) -> Option<Decision> {
+        let check = self.target.check();
+        let is_ranked = status != Status::Passing && !self.is_reachability() && store.has_minimum_on(&check.node);
+        let is_typed = is_ranked && store.feature_level() >= LIVENESS_LEVEL;
+        let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
+        let is_output_due =
+            check.output.is_empty() || self.written.is_none_or(|time| now.since(time) >= OUTPUT_INTERVAL);
+        let recorded = self.target.contact();
+        let has_new_contact = if is_typed {
+            votes.clone().all(|vote| vote.contact != recorded)
+        } else {
+            // Only the output can show a closed port then.
+            let is_closed = recorded == Contact::Closed;
+            is_ranked && has_new_output && votes.clone().all(|vote| (vote.contact == Contact::Closed) != is_closed)
+        };
+        let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
+        let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
+        let output = best.finding.text.clone();
+        Some(if is_typed { Decision::Failure(status, output, best.contact) } else { Decision::Status(status, output) })
     }
 
     fn is_stalled(&self, now: Instant) -> bool {

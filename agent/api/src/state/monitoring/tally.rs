@@ -87,13 +87,13 @@ impl Tally {
         if !monitor.is_assigned {
             return Response::NotReady;
         }
-        for Vote { target, finding, has_responded, age, duration } in
+        for Vote { target, finding, is_allowed, age, duration, contact } in
             report.votes.into_iter().filter(|vote| vote.finding.text.len() <= TEXT_MAX)
         {
             let Some(poll) = self.polls.get_mut(&target) else { continue };
             if let Some(ballot) = poll.ballots.iter_mut().find(|ballot| ballot.monitor == *node) {
                 poll.needs_monitors |= ballot.refusal().is_some() != finding.status.is_none();
-                ballot.vote = Some(ReceivedVote { finding, has_responded, ended: now - age, duration });
+                ballot.vote = Some(ReceivedVote { finding, is_allowed, ended: now - age, duration, contact });
             }
         }
         let mut size = 0;
@@ -104,6 +104,7 @@ impl Tally {
                 name: poll.name(),
                 test: target.test().clone(),
                 status: target.status(),
+                service: target.check().service_name.folded(),
             })?;
             size += crate::rpc::encode(&assignment).len();
             Some(assignment)

@@ -2,7 +2,7 @@ use super::{Tally, Worker};
 use crate::acl::Permissions;
 use crate::rpc::monitor::{Report, Response};
 use lictor_base::time::Instant;
-use lictor_catalog::health::HealthCommand;
+use lictor_catalog::health::{Contact, HealthCommand};
 use lictor_catalog::model::CheckDefinition;
 use lictor_catalog::{Check, Command, Entry, Index, Node, Register, Service, Status, Store};
 use lictor_config::MonitorConfig;
@@ -53,7 +53,7 @@ impl Cluster {
         self.store.apply(Index(self.store.index().0 + 1), &Entry { time_ms: 0, id: 0, command });
     }
 
-    /// Each monitor finds the targets `p`assing or `c`ritical, `r`efuses them, is `d`enied, or is silent. Two share a zone.
+    /// Each monitor finds the targets `p`assing or `c`ritical, `t`imes out, `r`efuses them, is `d`enied, or is silent. Two share a zone.
     fn run(&mut self, seconds: u32, monitors: &str) -> Option<Status> {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
@@ -63,13 +63,17 @@ impl Cluster {
                     let outcome = match kind {
                         'p' => Outcome::Connected,
                         'r' => Outcome::Forbidden("outside".into()),
+                        't' => Outcome::Failure { cause: "timed out".into(), contact: Contact::Silent },
                         _ => Outcome::Failed(format!("failed at {at}")),
                     };
                     worker.finish(start.run, outcome, self.now);
                 }
                 let report = Report { zone: (at / 2).to_string(), ..worker.report(self.now) };
                 let permissions = if kind == 'd' { Permissions::nothing() } else { Permissions::default() };
-                match self.tally.receive(&format!("m{at}").into(), &permissions, report, self.now) {
+                let is_legacy = at % 2 == 1;
+                let report = Report::decode(&report.encode(is_legacy), is_legacy).unwrap();
+                let response = self.tally.receive(&format!("m{at}").into(), &permissions, report, self.now);
+                match Response::decode(&response.encode(is_legacy), is_legacy).unwrap() {
                     Response::Accepted(response) => worker.accept(response, &MonitorConfig::default(), self.now),
                     _ => worker.resend(),
                 }
@@ -91,6 +95,7 @@ fn most_of_those_that_may_vote_decide_or_there_is_a_trouble() {
         ("ppc", Status::Passing, ""),
         ("cpc", Status::Critical, ""),
         ("rrrrrp", Status::Passing, ""),
+        ("rrt", Status::Critical, ""),
         ("ddp", Status::Passing, ""),
         ("pc", Status::Warning, "monitor-votes"),
         ("rrc", Status::Warning, "monitor-votes"),

@@ -3,7 +3,7 @@
 use crate::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Finding, Report, TEXT_MAX, Vote, digest};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
-use lictor_catalog::health::{Test, is_refusal};
+use lictor_catalog::health::{Contact, Test};
 use lictor_config::MonitorConfig;
 use lictor_local::checks::{Checks, Outcome, Run, monitored};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,8 @@ struct LastRun {
     ended: Instant,
     /// When its status was first found.
     since: Instant,
-    has_responded: bool,
+    is_allowed: bool,
+    contact: Contact,
 }
 
 #[derive(Debug, Default)]
@@ -43,11 +44,12 @@ impl Worker {
     pub(crate) fn report(&mut self, now: Instant) -> Report {
         let unsent = std::iter::from_fn(|| self.unsent.pop_first());
         let votes = unsent.filter_map(|(_, target)| {
-            let LastRun { finding, ended, since, has_responded } = self.targets.get(&target)?.as_ref()?;
+            let LastRun { finding, ended, since, is_allowed, contact } = self.targets.get(&target)?.as_ref()?;
             Some(Vote {
                 target,
                 finding: finding.clone(),
-                has_responded: *has_responded,
+                is_allowed: *is_allowed,
+                contact: *contact,
                 age: now.since(*ended),
                 duration: ended.since(*since),
             })
@@ -72,7 +74,7 @@ impl Worker {
         if std::mem::replace(&mut self.session, response.session) != response.session {
             self.resend();
         }
-        for Assignment { target, name, test, status } in response.assignments {
+        for Assignment { target, name, test, status, service } in response.assignments {
             self.requested.remove(&target);
             match monitored::spec(&name, &test) {
                 Ok(mut spec) => {
@@ -81,10 +83,12 @@ impl Worker {
                     spec.success_before_passing = passing + 1;
                     spec.failures_before_warning = critical + 1;
                     spec.failures_before_critical = critical + 1;
-                    self.checks.begin(now, &target.to_string().into(), Arc::new(spec), None);
+                    self.checks.begin_for(service, now, &target.to_string().into(), Arc::new(spec), None);
                     self.checks.continue_from(&target.to_string(), status.unwrap_or(Status::Passing));
                 }
-                Err(reason) => self.vote(target, Some(Finding { status: None, text: reason.to_string() }), false, now),
+                Err(reason) => {
+                    self.vote(target, Some(Finding { status: None, text: reason.to_string() }), Contact::Unknown, now)
+                }
             }
         }
     }
@@ -105,31 +109,31 @@ impl Worker {
     pub(crate) fn finish(&mut self, run: Run, outcome: Outcome, now: Instant) {
         let Some(target) = self.checks.key_of(run).and_then(|key| key.parse().ok()) else { return };
         let judged = self.checks.outcome(now, run, &outcome);
-        let has_responded = !matches!(&outcome, Outcome::Failed(text) if !is_refusal("tcp", text));
+        let contact = outcome.contact().unwrap_or_default();
         match outcome {
-            Outcome::Forbidden(text) => self.vote(target, Some(Finding { status: None, text }), false, now),
+            Outcome::Forbidden(text) => self.vote(target, Some(Finding { status: None, text }), contact, now),
             // It says nothing about the target, so the last vote expires.
             Outcome::Lacking(_) | Outcome::Stopped => {}
             _ => self.vote(
                 target,
                 judged.map(|judged| Finding { status: judged.status, text: judged.output }),
-                has_responded,
+                contact,
                 now,
             ),
         }
     }
 
     /// Without a finding, as below a threshold, the last one is repeated.
-    fn vote(&mut self, target: u64, finding: Option<Finding>, has_responded: bool, now: Instant) {
+    fn vote(&mut self, target: u64, finding: Option<Finding>, contact: Contact, now: Instant) {
         let Some(last) = self.targets.get_mut(&target) else { return };
         let Some(mut finding) = finding.or_else(|| Some(last.as_ref()?.finding.clone())) else { return };
         finding.text.truncate(finding.text.floor_char_boundary(TEXT_MAX));
         let since = last.as_ref().filter(|last| last.finding.status == finding.status).map(|last| last.since);
-        let has_responded =
-            finding.status.is_some() && (has_responded || last.as_ref().is_some_and(|last| last.has_responded));
+        let was_allowed = last.as_ref().is_some_and(|last| last.is_allowed);
+        let is_allowed = finding.status.is_some() && (was_allowed || contact != Contact::Unknown);
         self.has_changes |= since.is_none();
-        if let Some(earlier) = last.replace(LastRun { finding, ended: now, since: since.unwrap_or(now), has_responded })
-        {
+        let run = LastRun { finding, ended: now, since: since.unwrap_or(now), is_allowed, contact };
+        if let Some(earlier) = last.replace(run) {
             self.unsent.remove(&(earlier.ended, target));
         }
         self.unsent.insert((now, target));

@@ -1,0 +1,84 @@
+//! The address in the definition of a check.
+
+use super::database::Database;
+use super::kind::UNIX;
+use super::protocol::InvalidProtocol;
+use std::fmt;
+
+/// `host:port`, a unix socket, or a URL. Users try the connection strings of other programs, and outputs are published, so it
+/// prints `***` for everything that could be a credential. A usable address still leads to the same target then.
+pub(super) struct Address<'a> {
+    text: &'a str,
+    database: Result<Option<Database>, InvalidProtocol>,
+}
+
+impl<'a> Address<'a> {
+    pub(super) fn parse(text: &'a str) -> Self {
+        Self { text, database: Database::parse(text) }
+    }
+
+    /// `None` without the scheme of a database.
+    pub(super) fn database(&self) -> Result<Option<&Database>, InvalidProtocol> {
+        self.database.as_ref().map(Option::as_ref).map_err(Clone::clone)
+    }
+
+    /// Refuses the URL of a protocol that no TCP check speaks.
+    pub(super) fn ensure_known_scheme(&self) -> Result<(), InvalidProtocol> {
+        let is_url = self.text.contains("://") && !self.text.starts_with(UNIX);
+        if is_url && self.database()?.is_none() { Err(InvalidProtocol::Scheme) } else { Ok(()) }
+    }
+
+    /// Where the part to hide ends; `None` if there is none.
+    fn secret_end(&self) -> Option<usize> {
+        match &self.database {
+            // The check needs the user, and a password has been refused.
+            Ok(Some(database)) if !database.has_secret_user() => None,
+            Ok(None) if self.text.starts_with(UNIX) => None,
+            // Parameters may hold a password anywhere.
+            Ok(None) | Err(_) if self.text.contains(['?', ';', '=']) => Some(self.text.len()),
+            _ => self.text.rfind('@'),
+        }
+    }
+}
+
+impl fmt::Display for Address<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(end) = self.secret_end() else { return formatter.write_str(self.text) };
+        let is_scheme = |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+        let scheme = self.text.split_once("://").map(|(scheme, _)| scheme).filter(is_scheme);
+        let start = scheme.map_or(0, |scheme| scheme.len() + "://".len());
+        // Without its password, an address that is refused for it must not become a usable one.
+        let mask = if self.database == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
+        write!(formatter, "{}{mask}{}", &self.text[..start], &self.text[end..])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_strings_lose_their_credentials() {
+        for (address, shown) in [
+            ("amqp://app:secret@queue/shop", "amqp://***@queue/shop"),
+            ("redis://app:secret@cache?role=primary", "redis://***@cache?role=primary"),
+            ("postgresql+asyncpg://app:se/c@ret@db", "postgresql+asyncpg://***@db"),
+            ("postgres://app:secret@db", "postgres://***:***@db"),
+            ("nats://secret@queue:4222", "nats://***@queue:4222"),
+            ("redis://secret=@cache", "redis://***@cache"),
+            ("app:secret@tcp(db:3306)/shop", "***@tcp(db:3306)/shop"),
+            ("app:se://cret@db:1", "***@db:1"),
+            ("mysql://db:3306/shop?password=se@cret", "mysql://***"),
+            ("jdbc:postgresql://db/shop?password=secret", "***"),
+            ("Server=db;Password=secret", "***"),
+        ] {
+            assert_eq!(Address::parse(address).to_string(), shown);
+        }
+        for address in
+            ["db:5432", "[::1]:80", "db", "unix:///run/app@1.sock", "postgres://app@db/shop", "redis://cache"]
+        {
+            assert_eq!(Address::parse(address).to_string(), address);
+        }
+        assert_eq!(Database::parse("redis://***@cache").unwrap().unwrap().address(), "cache:6379");
+    }
+}

@@ -1,0 +1,187 @@
+//! Finds out whether a failing instance responds, is silent or is closed, and records that in its failing checks.
+//!
+//! The evidence comes from the checks that connect to the instance's own port. Without such a check, the agent tests the port
+//! itself. Programs may log such connections, so that happens only for services with a minimum.
+
+use super::effect::Effect;
+use super::state::{Key, Local, LocalCheck};
+use crate::checks::{is_host_at, monitored};
+use lictor_base::time::Instant;
+use lictor_catalog::health::{Contact, Test};
+use lictor_catalog::mesh::or;
+use lictor_catalog::model::ServiceName;
+use lictor_catalog::{Check, Service, Status};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Begins the key of a port test in the schedule. The keys of checks have no capitals.
+const TEST_PREFIX: &str = "Port:";
+
+#[derive(Debug, Default)]
+pub(super) struct Contacts {
+    /// The folded names of the services that have a minimum.
+    minimums: BTreeSet<Key>,
+    /// By instance.
+    tests: BTreeMap<Key, PortTest>,
+    /// The instances that have changed since their checks were updated.
+    pub(super) stale: BTreeSet<Key>,
+}
+
+#[derive(Debug)]
+struct PortTest {
+    endpoint: (String, u16),
+    contact: Contact,
+    /// Whether the instance has passed while the test failed, as one does that serves UDP.
+    is_misleading: bool,
+}
+
+fn test_key(service: &str) -> Key {
+    format!("{TEST_PREFIX}{service}").into()
+}
+
+impl LocalCheck {
+    fn is_failing(&self) -> bool {
+        self.row.status != Status::Passing && self.spec.is_some()
+    }
+}
+
+impl Local {
+    /// Sets the services to which a minimum applies.
+    #[doc(hidden)]
+    pub fn set_minimums(&mut self, now: Instant, services: &[ServiceName], effects: &mut Vec<Effect>) {
+        self.contacts.minimums = services.iter().map(ServiceName::folded).collect();
+        self.contacts.stale.extend(self.services.keys().cloned());
+        self.settle(now, effects);
+    }
+
+    /// Takes what a run of a check or a port test has found.
+    pub(super) fn note_contact(&mut self, key: &str, contact: Contact) {
+        if let Some(check) = self.checks.get_mut(key).filter(|check| check.contact != Some(contact)) {
+            check.contact = Some(contact);
+            self.contacts.stale.insert(check.row.service_id.folded());
+        } else if let Some(service) = key.strip_prefix(TEST_PREFIX)
+            && let Some(test) = self.contacts.tests.get_mut(service).filter(|test| test.contact != contact)
+        {
+            test.contact = contact;
+            test.is_misleading &= contact != Contact::Responds;
+            self.contacts.stale.insert(service.into());
+        }
+    }
+
+    /// Compares a new result of a check with the last port test.
+    pub(super) fn note_report(&mut self, check: &Key) {
+        let service = self.service_of_check(check).filter(|service| self.contacts.tests.contains_key(service));
+        if let Some(service) = service.filter(|service| !self.is_failing(service))
+            && let Some(test) = self.contacts.tests.get_mut(&service)
+        {
+            test.is_misleading = test.contact < Contact::Unknown;
+        }
+    }
+
+    pub(super) fn update_contacts(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        for service in std::mem::take(&mut self.contacts.stale).iter().filter(|service| !service.is_empty()) {
+            let instance = self.services.get(service).map(|entry| Arc::clone(&entry.row));
+            let instance = instance.filter(|instance| self.contacts.minimums.contains(&instance.name.folded()));
+            let found = self.find_contact(now, service, instance.as_deref(), effects);
+            let changed = self.checks_of(service).filter_map(|key| {
+                let check = self.checks.get(key)?;
+                // Without a minimum nothing ranks the instance. One that is set later must not retain a closed port.
+                let own = self.contact_of(key).filter(|contact| instance.is_some() || *contact == Contact::Closed);
+                let contact = found.or(own).filter(|_| check.is_failing());
+                (contact != check.row.typed_contact()).then(|| (Arc::clone(key), contact))
+            });
+            for (key, contact) in Vec::from_iter(changed) {
+                self.set_contact(&key, contact);
+            }
+        }
+        self.contacts.stale.clear();
+    }
+
+    fn set_contact(&mut self, key: &Key, contact: Option<Contact>) {
+        let Some(check) = self.checks.get_mut(key) else { return };
+        let row = Arc::new(Check::clone(&check.row).with_contact(contact));
+        check.row = Arc::clone(&row);
+        self.touch_check(&row);
+    }
+
+    /// A flapping check has had a response lately, and its timeouts must not cause writes.
+    fn contact_of(&self, check: &Key) -> Option<Contact> {
+        let contact = self.checks.get(check)?.contact?;
+        Some(if contact == Contact::Silent && self.flapping.contains(check) { Contact::Responds } else { contact })
+    }
+
+    fn is_failing(&self, service: &Key) -> bool {
+        self.checks_of(service).any(|check| self.checks[check].is_failing())
+    }
+
+    /// What is known about the port of an instance with a minimum. Begins or ends its port test.
+    fn find_contact(
+        &mut self,
+        now: Instant,
+        service: &Key,
+        instance: Option<&Service>,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Contact> {
+        let has_checks = |_: &&Service| self.checks_of(service).any(|check| self.checks[check].spec.is_some());
+        let target = instance.filter(has_checks).and_then(|instance| Some((instance, self.endpoint_of(instance)?)));
+        let Some((instance, endpoint)) = target else {
+            self.remove_port_test(service, effects);
+            return None;
+        };
+        let is_direct = |key: &&Key| {
+            let check = &self.checks[*key];
+            // The outcome of an exposed check is that of its proxy.
+            let spec = check.spec.as_ref().filter(|_| check.row.exposed_port == 0);
+            spec.and_then(|spec| spec.kind.endpoint()).is_some_and(|(host, port)| {
+                port == endpoint.1 && is_host_at(&host, [&endpoint.0, &instance.address, &self.node.address])
+            })
+        };
+        let direct = Vec::from_iter(self.checks_of(service).filter(is_direct).map(|check| self.contact_of(check)));
+        if direct.is_empty() {
+            return self.schedule_port_test(now, instance, endpoint, effects);
+        }
+        self.remove_port_test(service, effects);
+        direct.into_iter().flatten().min()
+    }
+
+    /// Where callers or its proxy connect to an instance.
+    fn endpoint_of(&self, instance: &Service) -> Option<(String, u16)> {
+        let (host, port) = match self.exposure.proxy_of(instance) {
+            Some(proxy) => (or(&proxy.local_service_address, "127.0.0.1"), proxy.local_service_port),
+            None => (or(&instance.address, &self.node.address), instance.port),
+        };
+        (port != 0).then(|| (host.to_owned(), port))
+    }
+
+    /// Tests a port until it has responded once, and then while the instance fails. Returns the last result.
+    fn schedule_port_test(
+        &mut self,
+        now: Instant,
+        instance: &Service,
+        endpoint: (String, u16),
+        effects: &mut Vec<Effect>,
+    ) -> Option<Contact> {
+        let service = instance.id.folded();
+        if self.contacts.tests.get(&service).is_some_and(|test| test.endpoint != endpoint) {
+            self.remove_port_test(&service, effects);
+        }
+        let is_failing = self.is_failing(&service);
+        let key = test_key(&service);
+        let new = PortTest { endpoint, contact: Contact::Unknown, is_misleading: false };
+        let PortTest { endpoint: (host, port), contact, is_misleading } =
+            self.contacts.tests.entry(service).or_insert(new);
+        if !is_failing && *contact == Contact::Responds {
+            effects.extend(self.scheduler.end(&key).map(Effect::Stop));
+        } else if !self.scheduler.is_run(&key) {
+            let spec = monitored::spec(&key, &Test::Connect(host.clone(), *port)).ok()?;
+            self.scheduler.begin_for(instance.name.folded(), now, &key, Arc::new(spec), None);
+        }
+        (!*is_misleading).then_some(*contact)
+    }
+
+    fn remove_port_test(&mut self, service: &Key, effects: &mut Vec<Effect>) {
+        if self.contacts.tests.remove(service).is_some() {
+            effects.extend(self.scheduler.end(&test_key(service)).map(Effect::Stop));
+        }
+    }
+}

@@ -1,0 +1,23 @@
+use super::*;
+
+#[tokio::test]
+async fn a_failure_says_what_is_at_the_address() {
+    with_rustls();
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let (failing, _server) = server(vec!["HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned()]).await;
+    let tcp = |address: String| Probe::Tcp { address, tls: None, timeout: Duration::from_millis(300) };
+    let expect = |probe| Probe::Expect { probe: Box::new(probe), pattern: "^ok".to_owned() };
+    let monitor = Arc::new(MonitorConfig::new(&["127.0.0.1"], String::new().into()));
+    for (probe, contact) in [
+        (http(format!("http://{closed}/")), Some(Contact::Closed)),
+        (Probe::H2ping { address: closed.to_string(), tls: None, timeout: LIMIT }, Some(Contact::Closed)),
+        (tcp(format!("redis://{}", silent.local_addr().unwrap())), Some(Contact::Silent)),
+        (expect(http(format!("http://{failing}/"))), Some(Contact::Responds)),
+        (tcp("no port".to_owned()), None),
+    ] {
+        let outcome = Prober::new(None, None).monitor(probe, Arc::clone(&monitor)).await;
+        assert!(matches!(outcome, Outcome::Failure { .. } | Outcome::Failed(_)), "{outcome:?}");
+        assert_eq!(outcome.contact(), contact, "{outcome:?}");
+    }
+}
