@@ -143,3 +143,62 @@ fn damaged_pem_blocks_are_skipped() {
     let text = format!("text\n{}{}-----BEGIN CERTIFICATE-----\nAA", block("!"), block("AAAA"));
     assert_eq!(certificates(text.as_bytes()).len(), 1);
 }
+
+/// Permits DNS names below `test`, and permits or excludes URIs in one domain.
+fn constrained(domain: &str, is_permitted: bool) -> impl Fn(&mut CertificateParams) {
+    let subtree = |tag: u8, name: &str| der::sequence(&[[&[tag, name.len() as u8], name.as_bytes()].concat()]);
+    let field = |number, subtrees: &[Vec<u8>]| der::implicit_sequence(yasna::Tag::context(number), subtrees);
+    let [dns, uri] = [subtree(0x82, "test"), subtree(0x86, domain)];
+    let fields = if is_permitted { vec![field(0, &[dns, uri])] } else { vec![field(0, &[dns]), field(1, &[uri])] };
+    move |params| {
+        ca(params);
+        let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, 30], der::sequence(&fields));
+        extension.set_criticality(true);
+        params.custom_extensions.push(extension);
+    }
+}
+
+#[test]
+fn constraints_on_uris_apply_at_a_root_and_at_an_intermediate() {
+    for (domain, is_permitted, name, uri, is_valid) in [
+        (".consul", true, "a.test", "spiffe://id.Consul:1/svc/web", true),
+        (".consul", true, "a.other", "spiffe://id.consul/svc/web", false),
+        (".consul", true, "a.test", "spiffe://consul/svc/web", false),
+        (".consul", true, "a.test", "spiffe://id.consul@other/id.consul", false),
+        (".consul", true, "a.test", "urn:id.consul", false),
+        ("id.consul", true, "a.test", "spiffe://id.consul", true),
+        ("consul", true, "a.test", "spiffe://id.consul", false),
+        ("consul", false, "a.test", "spiffe://id.consul", false),
+        ("consul", false, "a.test", "spiffe://id.consul.", false),
+        ("consul", false, "a.test", "spiffe://myconsul", true),
+    ] {
+        let root = issue("root", None, ca);
+        let issuer = issue("ca.test", Some(&root), constrained(domain, is_permitted));
+        let middle = issue("middle.test", Some(&issuer), ca);
+        let leaf = issue(name, Some(&middle), |params| {
+            params.subject_alt_names.push(rcgen::SanType::URI(uri.try_into().unwrap()))
+        });
+        for trusted in [&root, &issuer] {
+            assert_eq!(
+                verify_at(trusted, &[&leaf, &middle, &issuer], IN_2020).is_ok(),
+                is_valid,
+                "{domain} {name} {uri}"
+            );
+        }
+    }
+}
+
+#[test]
+fn constraints_on_uris_cannot_be_changed_under_their_signature() {
+    let root = issue("root", None, ca);
+    let issuer = issue("ca.test", Some(&root), constrained(".first", true));
+    let leaf = issue("a.test", Some(&issuer), |params| {
+        params.subject_alt_names.push(rcgen::SanType::URI("spiffe://a.other".try_into().unwrap()));
+    });
+    let mut changed = issuer.certificate.to_vec();
+    let start = changed.windows(6).position(|window| window == b".first").unwrap();
+    changed[start..start + 6].copy_from_slice(b".other");
+    let forged = Holder { certificate: changed.into(), ..issue("unused", None, ca) };
+    assert!(verify_at(&root, &[&leaf, &issuer, &forged], IN_2020).is_err());
+    assert!(verify_at(&root, &[&leaf, &forged, &issuer], IN_2020).is_err());
+}

@@ -1,13 +1,15 @@
 //! Verifies a peer's certificate chain and name.
 
+use crate::der;
 use crate::error::from_webpki;
 use crate::normalize::{Normalized, OriginalSignature, Role};
 use crate::provider::ALGORITHMS;
+use crate::uri::UriConstraints;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DistinguishedName, Error};
-use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, VerifiedPath};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
@@ -45,6 +47,8 @@ impl ExtendedKeyUsageValidator for Usage {
 pub struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
     anchors: Vec<TrustAnchor<'static>>,
+    /// What was removed from each anchor.
+    uri_constraints: Vec<Option<UriConstraints>>,
     subjects: Vec<DistinguishedName>,
 }
 
@@ -57,10 +61,21 @@ impl TrustStore {
             store.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
             store.certificates.push(certificate.clone());
             if !is_end_entity(certificate) {
-                store.anchors.push(anchor.to_owned());
+                store.add_anchor(anchor.to_owned());
             }
         }
         store
+    }
+
+    fn add_anchor(&mut self, mut anchor: TrustAnchor<'static>) {
+        // An anchor has its constraints without their tag and length.
+        let split =
+            anchor.name_constraints.as_ref().and_then(|fields| UriConstraints::split(&der::sequence(&[fields])));
+        if let Some((_, others)) = &split {
+            anchor.name_constraints = Some(others.concat().into());
+        }
+        self.uri_constraints.push(split.map(|(uris, _)| uris));
+        self.anchors.push(anchor);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -84,10 +99,10 @@ impl TrustStore {
         now: UnixTime,
     ) -> Result<(), Error> {
         if !self.certificates.iter().any(|trusted| trusted[..] == certificate[..]) {
-            return verify_path(certificate, intermediates, &self.anchors, usage, now).map_err(from_webpki);
+            return verify_path(certificate, intermediates, self, usage, now).map_err(from_webpki);
         }
         // A pinned certificate needs no issuer. webpki checks its validity and usage before it looks for one.
-        match verify_path(certificate, &[], &[], usage, now) {
+        match verify_path(certificate, &[], &Self::default(), usage, now) {
             Err(webpki::Error::UnknownIssuer) => Ok(()),
             result => result.map_err(from_webpki),
         }
@@ -106,7 +121,7 @@ fn is_end_entity(certificate: &[u8]) -> bool {
 fn verify_path(
     certificate: &[u8],
     intermediates: &[CertificateDer<'_>],
-    anchors: &[TrustAnchor<'_>],
+    store: &TrustStore,
     usage: Usage,
     now: UnixTime,
 ) -> Result<(), webpki::Error> {
@@ -117,7 +132,33 @@ fn verify_path(
         ALGORITHMS.all.iter().map(|&algorithm| OriginalSignature { algorithm, chain: &chain }).collect();
     let algorithms: Vec<_> = wrapped.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
     let end_entity = EndEntityCert::try_from(&chain[0].der)?;
-    end_entity.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, None).map(drop)
+    let check_uris = |path: &VerifiedPath<'_>| {
+        if allows_uris(path, &chain, store) == Some(true) {
+            Ok(())
+        } else {
+            Err(webpki::Error::NameConstraintViolation)
+        }
+    };
+    end_entity
+        .verify_for_usage(&algorithms, &store.anchors, &intermediates, now, usage, None, Some(&check_uris))
+        .map(drop)
+}
+
+/// Whether the constraints of each CA in a path allow the URIs of all certificates below it.
+fn allows_uris(path: &VerifiedPath<'_>, chain: &[Normalized<'_>], store: &TrustStore) -> Option<bool> {
+    let mut below = vec![chain.first()?];
+    let allow_all =
+        |constraints: &UriConstraints, below: &[&Normalized<'_>]| below.iter().all(|one| constraints.allow(&one.der));
+    for intermediate in path.intermediate_certificates() {
+        // By identity: certificates that differ only in these constraints are equal once they are normalized.
+        let issuer = chain.iter().find(|one| std::ptr::eq(&one.der[..], &intermediate.der()[..]))?;
+        if !issuer.uri_constraints.iter().all(|constraints| allow_all(constraints, &below)) {
+            return Some(false);
+        }
+        below.push(issuer);
+    }
+    let anchor = store.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()))?;
+    Some(store.uri_constraints.get(anchor)?.iter().all(|constraints| allow_all(constraints, &below)))
 }
 
 /// # Errors
