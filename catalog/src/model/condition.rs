@@ -120,7 +120,7 @@ kinds! {
     BackupOverdue "backup-overdue" Critical "Backup overdue"
         "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Root of the mesh expires"
-        "Replace the root with `lictor connect ca set-config`. Envoy refuses all certificates of an expired root.";
+        "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config`. Proxies refuse all certificates of an expired CA.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
         "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";
     ReplicationStalled "replication-stalled" Critical "Replication stalled"

@@ -35,6 +35,11 @@ pub(crate) enum ProviderError {
          use -force-without-cross-signing, or ForceWithoutCrossSigning in the API"
     )]
     CrossSigning(Box<Self>),
+    #[error(
+        "Vault cross-signs only self-signed roots, and the new one is an intermediate of another CA; to accept that proxies \
+         refuse each other until they have it, use -force-without-cross-signing, or ForceWithoutCrossSigning in the API"
+    )]
+    NotSelfIssued,
 }
 
 /// Whether Vault holds the key of the active root. Secondaries know that too.
@@ -85,6 +90,10 @@ impl Ca<'_> {
         let root = Authority { serial, signing: settings.signing.clone(), ..root };
         rotation::allows_intermediates(&root)?;
         let intermediate = self.intermediate(&session, &root).await?;
+        // A root that is in use may serve only Envoy, and must be able to get new credentials.
+        if active.is_none_or(|active| active.id != root.id) {
+            rotation::verify_trial_leaf(&root, &intermediate.authority, self.unix_ms / 1000)?;
+        }
         // Signing has tested the credentials. Keep the current intermediate if it still fits: each new one pushes out
         // one that may still be in use.
         let present = self.store.intermediates().last().filter(|Intermediate { root: id, authority }| {
@@ -126,6 +135,9 @@ impl Ca<'_> {
         let Some(active) = self.store.authority() else { return Ok(update) };
         let Some(successor) = &mut update.successor else { return Ok(update) };
         if uses_vault(self.store) && !update.forced {
+            if !rotation::is_self_issued(&successor.root) {
+                return Err(ProviderError::NotSelfIssued);
+            }
             let signed = async {
                 Ok(self.vault.session(&stored(self.store)?).await?.cross_sign(active, &successor.root).await?)
             };

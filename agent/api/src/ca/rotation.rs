@@ -5,7 +5,8 @@ use bytes::Bytes;
 use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::{Authority, Signing};
 use lictor_config::signing::CaSettings;
-use lictor_pki::{Issuer, KeyError, PrivateKey};
+use lictor_pki::{Issuer, KeyError, PrivateKey, TrustStore, UnixTime, Usage};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// Why there is no new root.
@@ -33,6 +34,10 @@ pub enum RootError {
     ForeignRoot,
     #[error("the root may not sign intermediate CAs: use one with a path length of at least 1")]
     NoIntermediates,
+    #[error(
+        "the built-in proxy would refuse the certificates below this root: {0}; use a root that allows spiffe:// URIs below .consul"
+    )]
+    Unverifiable(String),
     #[error("the cluster has no root yet: correct connect.ca_provider and connect.ca_config on the servers")]
     Missing,
     #[error("error generating CA root certificate: {0}")]
@@ -57,7 +62,21 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
     if path_length(&root).is_none() || !(root.not_before..root.not_after).contains(&unix_s) {
         return Err(RootError::Unusable);
     }
-    Ok(Authority { serial, signing: signing.clone(), ..root })
+    let root = Authority { serial, signing: signing.clone(), ..root };
+    verify_trial_leaf(&root, &root, unix_s)?;
+    Ok(root)
+}
+
+/// Verifies a leaf of `signer` as a proxy does that has only this root. A cross-signature would hide a failure until the
+/// previous root is retired.
+pub(super) fn verify_trial_leaf(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
+    let leaf = authority::certify(signer, "trial", "trial", &authority::generate()?.public, unix_s)?.der.into();
+    let store = TrustStore::new([&root.certificate.to_vec().into()]);
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
+    let verify = |usage| store.verify(&leaf, &[signer.certificate[..].into()], usage, now);
+    verify(Usage::Server)
+        .and_then(|()| verify(Usage::Client))
+        .map_err(|error| RootError::Unverifiable(lictor_pki::describe(&error)))
 }
 
 /// The update that applies these settings. The root stays unless they name another key, certificate or kind of key.
@@ -124,6 +143,10 @@ pub(crate) fn check_path_lengths(active: &Authority, update: &CaUpdate) -> Resul
     let Some(Successor { root, cross_signed, .. }) = &update.successor else { return Ok(()) };
     allows_intermediates(root)?;
     if !cross_signed.is_empty() && path_length(active) == Some(1) { Err(RootError::PathLength) } else { Ok(()) }
+}
+
+pub(super) fn is_self_issued(root: &Authority) -> bool {
+    x509_parser::parse_x509_certificate(&root.certificate).is_ok_and(|(_, parsed)| parsed.subject() == parsed.issuer())
 }
 
 /// How many CAs may follow this one in a chain; `None` if it is no CA.

@@ -22,7 +22,7 @@ const LOGINS_MAX: usize = 4;
 
 /// What the CA needs from the process.
 pub trait CaEnvironment: Debug + Send + Sync {
-    /// Returns the status and the body, within a bounded time and size. It follows no redirect.
+    /// Returns the status and the body, within a bounded time and size. It follows one redirect, as a standby sends it.
     fn send<'a>(
         &'a self,
         server: &'a VaultServer,

@@ -15,6 +15,11 @@ use uuid::Uuid;
 const ACTIVE_ROOT: Reason =
     Reason::skipped("active CA roots", "lictor generates its own root; certificates of the old one are not trusted");
 
+const VAULT_ROOT: Reason = Reason::skipped(
+    "CA roots in Vault",
+    "such a root stays in use if the servers have Vault's settings and this trust domain",
+);
+
 /// The CA's records, until all were read.
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
@@ -48,6 +53,8 @@ struct Config {
 enum UnusableRootError {
     #[error("its key is held by the provider {0:?}")]
     Provider(String),
+    #[error("set connect.ca_config.cluster_id to {0}, or all identities change")]
+    Vault(Uuid),
     #[error("the snapshot lacks its key or its settings")]
     Incomplete,
     #[error(transparent)]
@@ -102,6 +109,7 @@ impl Authorities {
         };
         let authority = match assemble(&root, &keys, config) {
             Ok(authority) => authority,
+            Err(cause @ UnusableRootError::Vault(_)) => return state.report.add(VAULT_ROOT, cause),
             Err(cause) => return state.report.add(ACTIVE_ROOT, cause),
         };
         inactive.sort_by_key(|old| old.replaced_ms);
@@ -134,6 +142,9 @@ fn assemble(
     config: Option<Config>,
 ) -> Result<Authority, UnusableRootError> {
     let Config { provider, trust_domain, signing, modify_index } = config.ok_or(UnusableRootError::Incomplete)?;
+    if provider == "vault" {
+        return Err(UnusableRootError::Vault(trust_domain));
+    }
     if provider != "consul" {
         return Err(UnusableRootError::Provider(provider));
     }

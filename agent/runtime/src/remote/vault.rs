@@ -4,7 +4,7 @@ use crate::net::lookup::lookup;
 use crate::os::task::blocking;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, Request, header};
+use http::{Method, Request, Response, header};
 use lictor_api::ca::vault::{CaEnvironment, VaultRequest};
 use lictor_cloud::client::{Client, Limits, Settings};
 use lictor_config::vault::VaultServer;
@@ -44,11 +44,28 @@ fn tls(
     Ok(Settings { ca: ca.map(String::into_bytes), identity, insecure: *skip_verify, ..Settings::default() })
 }
 
-async fn exchange(
-    server: &VaultServer,
-    request: VaultRequest<'_>,
-) -> Result<(u16, Bytes), Box<dyn Error + Send + Sync>> {
-    let mut url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// A standby that cannot forward a request redirects it to the active server.
+async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u16, Bytes), Failure> {
+    let url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
+    let mut response = send(server, url.clone(), &request).await?;
+    if let Some(location) = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection()) {
+        response = send(server, redirect_target(&url, location.to_str()?)?, &request).await?;
+    }
+    Ok((response.status().as_u16(), response.into_body()))
+}
+
+fn redirect_target(from: &Url, location: &str) -> Result<Url, Failure> {
+    let to = from.join(location)?;
+    if to.scheme() == "https" || to.scheme() == from.scheme() {
+        return Ok(to);
+    }
+    Err(format!("it redirects to {}, which has no TLS; correct Vault's api_addr", to.origin().ascii_serialization())
+        .into())
+}
+
+async fn send(server: &VaultServer, mut url: Url, request: &VaultRequest<'_>) -> Result<Response<Bytes>, Failure> {
     let mut settings = tls(server)?;
     let mut head = Request::builder().header(header::HOST, url.authority()).header("x-vault-request", "true");
     if !server.server_name.is_empty() && url.scheme() == "https" {
@@ -62,9 +79,8 @@ async fn exchange(
         }
     }
     let (method, body) =
-        request.body.map_or((Method::GET, Bytes::new()), |body| (Method::POST, body.to_string().into()));
-    let response = Client::new(&settings)?.send(head.method(method).uri(url.as_str()).body(body)?, LIMITS).await?;
-    Ok((response.status().as_u16(), response.into_body()))
+        request.body.as_ref().map_or((Method::GET, Bytes::new()), |body| (Method::POST, body.to_string().into()));
+    Ok(Client::new(&settings)?.send(head.method(method).uri(url.as_str()).body(body)?, LIMITS).await?)
 }
 
 impl CaEnvironment for Process {
@@ -82,5 +98,17 @@ impl CaEnvironment for Process {
 
     fn compute(&self, work: &mut dyn FnMut()) {
         blocking(work);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_never_loses_tls() {
+        let follows = |from: &str, to| redirect_target(&from.parse().unwrap(), to).is_ok();
+        assert!(follows("http://a", "http://b") && follows("http://a", "https://b") && follows("https://a", "/b"));
+        assert!(!follows("https://a", "http://b") && !follows("http://a", "file:///b"));
     }
 }

@@ -96,3 +96,19 @@ fn a_root_of_several_datacenters_must_allow_their_longer_chains() {
     assert!(matches!(rotate(&copied, 2, false), Err(RootError::ForeignRoot)));
     assert!(updated(&copied, &json!({}), true).expect("forced").successor.is_some());
 }
+
+#[test]
+fn a_root_is_refused_if_proxies_cannot_verify_its_leaves() {
+    for (domain, is_accepted) in [(b".consul", true), (b".others", false)] {
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let permitted_uris = [&[0x30, 13, 0xa0, 11, 0x30, 9, 0x86, 7][..], domain].concat();
+        params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], permitted_uris));
+        let certificate = pem::certificate(params.self_signed(&key).expect("signed").der());
+        let config = json!({"RootCert": certificate, "PrivateKey": pem::wrapped("PRIVATE KEY", &key.serialize_der())});
+        let result = updated(&first_root(), &config, false);
+        assert_eq!(result.is_ok(), is_accepted);
+        assert!(result.err().is_none_or(|error| matches!(error, RootError::Unverifiable(_))));
+    }
+}

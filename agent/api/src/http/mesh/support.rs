@@ -2,11 +2,13 @@
 //! restore or replication.
 
 use crate::call::Reply;
+use lictor_base::json::same;
 use lictor_catalog::mesh::{ConfigEntry, Invalid};
 use regex_lite::Regex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 /// Maximum length of a regular expression, in bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
@@ -25,6 +27,21 @@ const REGEX_ERRORS: [&str; 7] = [
 const REPETITIONS_MAX: u64 = 1000;
 /// Envoy's limit.
 const RING_SIZE_MAX: u64 = 8 << 20;
+/// Those of Envoy's `StatusCode`.
+const ENVOY_STATUSES: [RangeInclusive<u64>; 12] = [
+    100..=100,
+    200..=208,
+    226..=226,
+    300..=305,
+    307..=308,
+    400..=417,
+    421..=424,
+    426..=426,
+    428..=429,
+    431..=431,
+    500..=508,
+    510..=511,
+];
 /// The keys below which users choose the names.
 const FREE_FORM_KEYS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
 
@@ -82,9 +99,20 @@ fn problem(key: &str, value: &Value) -> Option<String> {
             (!(min..=RING_SIZE_MAX).contains(&max))
                 .then(|| format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}"))
         }
+        "EnvoyExtensions" => value.as_array()?.iter().find_map(error_status_problem),
         "Listeners" => value.as_array()?.iter().find_map(duplicate_host_problem),
         _ => None,
     }
+}
+
+fn error_status_problem(extension: &Value) -> Option<String> {
+    fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+        object.as_object()?.iter().find_map(|(key, value)| same(key, name).then_some(value))
+    }
+    let config = field(&extension["Arguments"], "Config").filter(|_| extension["Name"] == "builtin/ext-authz")?;
+    let status = field(config, "StatusOnError")?.as_u64()?;
+    let is_known = ENVOY_STATUSES.iter().any(|statuses| statuses.contains(&status));
+    (!is_known).then(|| format!("StatusOnError is {status}; use a standard status, such as 403 or 503"))
 }
 
 fn regex_problem(pattern: &str) -> Option<String> {
@@ -236,16 +264,22 @@ mod tests {
     fn only_what_envoy_rejects_is_refused() {
         let header = |name: &str, value: &str| json!({"RequestHeaders": {"Set": {name: value}}});
         let hosts = |second: &str| json!({"Listeners": [{"Port": 80, "Services": [{"Name": "a", "Hosts": ["h"]}, {"Name": second, "Hosts": ["H:80"]}]}]});
+        let on_error = |status| json!({"EnvoyExtensions": [{"Name": "builtin/ext-authz", "Arguments": {"config": {"status_on_error": status}}}]});
         for pattern in ["/(?!a)", "(a", "a)", "[a", "*a", "a{2,1}", "a{1,2000}", r"(a)\1"] {
             assert!(check(&json!({"Regex": pattern})).is_err(), "{pattern}");
         }
         for pattern in [r"\p{L}+", r"\Q(\E", "/{id}", "[a-z]{1,1000}", r"\x{2000}", r"\\1", r"\101", "[{2000}]"] {
             assert_eq!(check(&json!({"Regex": pattern})), Ok(()), "{pattern}");
         }
-        for bad in [header("Host", "a"), header("a", "100%"), json!({"ChoiceCount": 1}), hosts("b")] {
+        for bad in [header("Host", "a"), header("a", "100%"), json!({"ChoiceCount": 1}), hosts("b"), on_error(499)] {
             assert!(check(&bad).is_err(), "{bad}");
         }
-        for good in [header("a", "100%% %START_TIME(%s)% %REQ(b):5%"), json!({"Meta": {"Regex": "("}}), hosts("a")] {
+        for good in [
+            header("a", "100%% %START_TIME(%s)% %REQ(b):5%"),
+            json!({"Meta": {"Regex": "("}}),
+            hosts("a"),
+            on_error(503),
+        ] {
             assert_eq!(check(&good), Ok(()), "{good}");
         }
     }

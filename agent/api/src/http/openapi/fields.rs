@@ -44,7 +44,9 @@ impl BodySchema {
         let Some(known) = schema["properties"].as_object() else {
             return self.check_value(&schema["additionalProperties"], value);
         };
-        if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| same(scope, name)) {
+        // The keys of a provider's settings are its own.
+        let has_own_keys = schema["additionalProperties"] == Value::Bool(true);
+        if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| !has_own_keys && same(scope, name)) {
             let refused = || Err(UnknownFieldError::Scope { field: name.to_owned(), scopes });
             return if is_default(value) { Ok(()) } else { refused() };
         }
@@ -119,6 +121,7 @@ mod tests {
         assert_eq!(service(json!({"Namespace": "team"})), Err(scope.to_owned()));
         let session = |body: Value| check::<b::SessionRequest>(&body).is_ok();
         assert!(session(json!({"Colour": "red"})) && !session(json!({"ServiceChecks": [{"Namespace": "team"}]})));
+        assert_eq!(check::<b::CertificateSettings>(&json!({"Config": {"Namespace": "admin"}})), Ok(()));
         let operations = json!([{"KV": {"Verb": "set", "Key": "a", "Valeu": "eA=="}}]);
         assert_eq!(check::<b::Operation>(&operations), Err(UnknownFieldError::Field("Valeu".to_owned())));
     }

@@ -25,9 +25,12 @@ pub struct CertificateSettings {
 #[schemars(rename_all = "lowercase")]
 enum Provider {
     Consul,
+    Vault,
 }
 
+/// With the provider `vault`, also its settings, such as `Address` and `Namespace`.
 #[derive(JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
 struct CertificateSpans {
     #[schemars(rename = "LeafCertTTL")]
     leaf: Option<Span>,
