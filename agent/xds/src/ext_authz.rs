@@ -1,15 +1,20 @@
 //! The extension `builtin/ext-authz`, with Consul's arguments. If its server fails, traffic is denied.
+//!
+//! Open connections keep the filters of their listener. So a sidecar's HTTP listeners always have slots for it, whose
+//! content comes by ECDS. A slot without an extension allows everything.
 
 use crate::clusters::{STATIC, STRICT_DNS, is_ip};
 use crate::generator::{Generator, non_default};
 use crate::proto::cluster::{Cluster, Endpoint, LbEndpoint};
-use crate::proto::core::{Address, EnvoyGrpc, GrpcService, HeaderValue, RegexMatcher, StringMatcher};
+use crate::proto::core::{Address, Any, EnvoyGrpc, GrpcService, HeaderValue, RegexMatcher, StringMatcher};
 use crate::proto::ext_authz::{
     AuthorizationRequest, AuthorizationResponse, BufferSettings, HttpFilter, HttpService, HttpStatus, HttpUri,
     NetworkFilter, Patterns,
 };
-use crate::proto::listener::Filter;
+use crate::proto::listener::{Filter, TypedExtensionConfig};
+use crate::proto::rbac::HttpRbac;
 use crate::proto::{API_V3, Named as _};
+use crate::resources::{EncodedResource, Kind};
 use crate::routes::only_cluster;
 use lictor_catalog::mesh::{Named, TextDuration, or};
 use lictor_mesh::{EXT_AUTHZ, Role};
@@ -18,6 +23,31 @@ use serde::Deserialize;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// How many slots of each kind always have content. An older listener may have more than the current one.
+const SLOTS_MIN: usize = 4;
+
+/// Where an extension runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    BeforeIntentions,
+    Inbound,
+    Outbound,
+}
+
+impl Stage {
+    const ALL: [Self; 3] = [Self::BeforeIntentions, Self::Inbound, Self::Outbound];
+
+    /// The first of `Inbound` has the filter's usual name, by which routes of a custom listener can disable it.
+    fn slot_name(self, slot: usize) -> String {
+        let stage = match self {
+            Self::BeforeIntentions => ".first",
+            Self::Inbound => "",
+            Self::Outbound => ".outbound",
+        };
+        let number = non_default(slot).map(|slot| format!(".{slot}")).unwrap_or_default();
+        format!("envoy.filters.http.ext_authz{stage}{number}")
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExtensionError {
@@ -112,36 +142,78 @@ struct Pattern {
     ignore_case: bool,
 }
 
+impl Arguments {
+    fn stage(&self, is_http: bool) -> Result<Stage, ExtensionError> {
+        let InsertOptions { location, filter_name } = &self.insert_options;
+        let names_intentions = filter_name.starts_with("envoy.filters.http.rbac");
+        // The intentions of a TCP listener always come first.
+        let is_first = is_http
+            && (location == "First"
+                || (location.starts_with("Before") && location.ends_with("Match") && names_intentions));
+        match (&*self.proxy_type, or(&self.listener_type, "inbound")) {
+            ("" | "connect-proxy", "inbound") if is_first => Ok(Stage::BeforeIntentions),
+            ("" | "connect-proxy", "inbound") => Ok(Stage::Inbound),
+            ("" | "connect-proxy", "outbound") => Ok(Stage::Outbound),
+            _ => Err(ExtensionError::Listener),
+        }
+    }
+}
+
 impl Generator<'_> {
-    /// Adds a sidecar's filters for this `ListenerType`. The last of `filters`, which passes traffic on, stays last.
+    /// Inserts a sidecar's filters of one stage before the last of `filters`, which passes traffic on. Slots are also inserted if
+    /// the extension is invalid; they deny then.
     pub(crate) fn add_authorization(
         &mut self,
         filters: &mut Vec<Filter>,
-        listener_type: &str,
+        stage: Stage,
         is_http: bool,
     ) -> Result<(), ExtensionError> {
-        let is_sidecar = matches!(self.snapshot.role, Role::Sidecar(_));
-        let extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
-        for (number, extension) in extensions.filter(|one| is_sidecar && one.name == EXT_AUTHZ).enumerate() {
-            let arguments: Arguments = weak::decode(&extension.arguments.clone().into_iter().collect())?.0;
-            match (&*arguments.proxy_type, or(&arguments.listener_type, "inbound")) {
-                ("" | "connect-proxy", own) if own == listener_type => {}
-                ("" | "connect-proxy", "inbound" | "outbound") => continue,
-                _ => return Err(ExtensionError::Listener),
-            }
-            let InsertOptions { location, filter_name } = &arguments.insert_options;
-            let position = match filters.iter().position(|filter| filter.name.starts_with(filter_name)) {
-                _ if location == "First" => 0,
-                Some(position) if location.ends_with("Match") => position + usize::from(location.starts_with("After")),
-                _ => usize::MAX,
-            };
-            filters
-                .insert(position.min(filters.len() - 1), self.authorization_filter(arguments.config, number, is_http)?);
+        if !matches!(self.snapshot.role, Role::Sidecar(_)) {
+            return Ok(());
         }
-        Ok(())
+        let configs = self.authorization_configs(stage, is_http);
+        let added: Vec<_> = if is_http {
+            let slots = 0..configs.as_ref().map_or(0, Vec::len).max(1);
+            slots.map(|slot| Filter::discovered(stage.slot_name(slot), &[HttpFilter::default().pack()])).collect()
+        } else {
+            configs.iter().flatten().map(|config| Filter::new("network.ext_authz", config.clone())).collect()
+        };
+        let position = filters.len() - 1;
+        filters.splice(position..position, added);
+        configs.map(drop)
     }
 
-    fn authorization_filter(&mut self, config: Config, number: usize, is_http: bool) -> Result<Filter, ExtensionError> {
+    /// Adds the content of a sidecar's slots. Connections may still use those of a listener that is gone.
+    pub(crate) fn fill_authorization_slots(&mut self) {
+        for stage in Stage::ALL {
+            // The listeners report an error.
+            let mut configs = self.authorization_configs(stage, true).unwrap_or_else(|_| vec![HttpRbac::denial()]);
+            configs.resize(configs.len().max(SLOTS_MIN), HttpRbac::default().pack());
+            for (slot, config) in configs.into_iter().enumerate() {
+                let name = stage.slot_name(slot);
+                let named = |config| TypedExtensionConfig { name: name.clone(), typed_config: Some(config) };
+                let encoded = self.add(Kind::Filter, &name, EncodedResource::new(&named(config)));
+                encoded.needs_clusters = true;
+                encoded.fallbacks.push(("denies all requests", named(HttpRbac::denial()).pack()));
+            }
+        }
+    }
+
+    /// In the order in which they run.
+    fn authorization_configs(&mut self, stage: Stage, is_http: bool) -> Result<Vec<Any>, ExtensionError> {
+        let extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
+        let mut configs = Vec::new();
+        for (number, extension) in extensions.filter(|one| one.name == EXT_AUTHZ).enumerate() {
+            let arguments: Arguments = weak::decode(&extension.arguments.clone().into_iter().collect())?.0;
+            if arguments.stage(is_http)? == stage {
+                let position = if arguments.insert_options.location == "First" { 0 } else { configs.len() };
+                configs.insert(position, self.authorization_config(arguments.config, number, is_http)?);
+            }
+        }
+        Ok(configs)
+    }
+
+    fn authorization_config(&mut self, config: Config, number: usize, is_http: bool) -> Result<Any, ExtensionError> {
         let (server, is_grpc) = match (config.grpc_service, config.http_service) {
             (Some(server), None) => (server, true),
             (None, Some(server)) if is_http => (server, false),
@@ -159,7 +231,7 @@ impl Generator<'_> {
         if !is_http {
             let filter =
                 NetworkFilter { stat_prefix, grpc_service, include_peer_certificate, transport_api_version: API_V3 };
-            return Ok(Filter::new("network.ext_authz", filter.pack()));
+            return Ok(filter.pack());
         }
         let request = server.authorization_request;
         let response = server.authorization_response;
@@ -188,7 +260,7 @@ impl Generator<'_> {
             metadata_context_namespaces: config.metadata_context_namespaces,
             bootstrap_metadata_labels_key: config.bootstrap_metadata_labels_key,
         };
-        Ok(Filter::new("http.ext_authz", filter.pack()))
+        Ok(filter.pack())
     }
 
     /// Adds the cluster of the authorization server, unless it is an upstream, and returns its name.

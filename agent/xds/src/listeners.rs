@@ -1,5 +1,6 @@
 //! Listeners and their filters.
 
+use crate::ext_authz::Stage;
 use crate::generator::{Generator, is_http2, non_default};
 use crate::proto::Named;
 use crate::proto::core::{Address, Any, ConfigSource};
@@ -39,13 +40,20 @@ impl Filter {
         Self::new("http.router", Any::empty("envoy.extensions.filters.http.router.v3.Router"))
     }
 
-    /// Gets its rules by ECDS, so that they apply to the next request on open connections. Without any, it denies.
-    fn discovered_rbac(name: String) -> Self {
-        let denial = HttpRbac { rules: Some(Rules::default()) }.pack();
+    /// An HTTP filter that gets its content by ECDS, so that a change applies to the next request on open connections. That is
+    /// RBAC, or of the type of one of `others`. Without any, it denies.
+    pub(crate) fn discovered(name: String, others: &[Any]) -> Self {
+        let denial = HttpRbac::denial();
         let config_source = Some(ConfigSource::ads(None));
-        let type_urls = vec![denial.type_url.clone()];
+        let type_urls = [&denial].into_iter().chain(others).map(|config| config.type_url.clone()).collect();
         let config_discovery = Some(ExtensionConfigSource { config_source, type_urls, default_config: Some(denial) });
         Self { name, typed_config: None, config_discovery }
+    }
+}
+
+impl HttpRbac {
+    pub(crate) fn denial() -> Any {
+        Self { rules: Some(Rules::default()) }.pack()
     }
 }
 
@@ -200,10 +208,12 @@ impl Generator<'_> {
             self.warn(format!("the intention from {source:?} to {destination:?} denies everything: {problem}"));
         }
         let rbac = format!("envoy.filters.http.rbac.{name}");
+        let first = self.add_authorization(filters, Stage::BeforeIntentions, is_http);
         if is_http {
-            filters.insert(filters.len() - 1, Filter::discovered_rbac(rbac.clone()));
+            filters.insert(filters.len() - 1, Filter::discovered(rbac.clone(), &[]));
         }
-        let intentions = match self.add_authorization(filters, "inbound", is_http) {
+        let last = self.add_authorization(filters, Stage::Inbound, is_http);
+        let intentions = match first.and(last) {
             Ok(()) => Arc::clone(&inbound.intentions),
             Err(error) => {
                 self.resources.deny(format!("all clients are denied, as {EXT_AUTHZ} is invalid: {error}"));

@@ -87,6 +87,8 @@ pub(crate) struct EncodedResource {
     pub(crate) restricts: bool,
     /// Whether the proxy keeps a version from an earlier stream instead, as this one is made without knowing the instances.
     pub(crate) is_provisional: bool,
+    /// Whether it may name a cluster, and so must not precede that.
+    pub(crate) needs_clusters: bool,
     /// The byte range of each service in `message`. Any of them can be left out without affecting the others.
     parts: Vec<(String, Range<usize>)>,
     /// Simpler messages to try in order, each with a description of its effect.

@@ -1,6 +1,7 @@
 //! The resources of a `connect-proxy`.
 
 use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
+use crate::ext_authz::Stage;
 use crate::generator::{Generator, OWN_SETTINGS, is_http2, non_default};
 use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
 use crate::overrides::OverrideError;
@@ -24,6 +25,7 @@ impl<'a> Generator<'a> {
         if let Err(error) = self.inbound(inbound) {
             self.resources.deny(format!("all clients are denied, as envoy_public_listener_json or envoy_local_cluster_json cannot be applied: {error}"));
         }
+        self.fill_authorization_slots();
         exposed.iter().for_each(|path| self.expose(path));
         for (upstream, config, outbound) in upstreams.iter() {
             if let Err(error) = self.upstream(upstream, config, outbound, &inbound.leaf) {
@@ -149,14 +151,14 @@ impl<'a> Generator<'a> {
         let (authorized, filters, routes) = if is_http(&chain.protocol) {
             let mut manager = self.routed_manager(&stats, &chain.protocol, &name);
             (
-                self.add_authorization(&mut manager.http_filters, "outbound", true),
+                self.add_authorization(&mut manager.http_filters, Stage::Outbound, true),
                 vec![manager.into_filter()],
                 vec![name.clone()],
             )
         } else {
             let Some(cluster) = only_cluster(chain) else { return };
             let mut filters = vec![self.tcp_proxy(&stats, RouteAction::to(cluster))];
-            (self.add_authorization(&mut filters, "outbound", false), filters, Vec::new())
+            (self.add_authorization(&mut filters, Stage::Outbound, false), filters, Vec::new())
         };
         if let Err(error) = authorized {
             return self

@@ -59,7 +59,7 @@ async fn ext_authz_follows_its_server_and_denies_without_it() {
     let Some(program) = program() else { return };
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let guard = mesh.service(&client, 22, "guard", &[]).await;
-    let _api = mesh.service(&client, 20, "api", &["guard"]).await;
+    let api = mesh.service(&client, 20, "api", &["guard"]).await;
     let web = mesh.service(&client, 21, "web", &["api"]).await;
     let arguments = json!({"Config": {"HttpService": {"Target": {"Service": {"Name": "guard"}, "Timeout": "10s"}, "PathPrefix": "/check"}}});
     mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [{"Name": "builtin/ext-authz", "Arguments": arguments}]})).await;
@@ -70,6 +70,14 @@ async fn ext_authz_follows_its_server_and_denies_without_it() {
     mesh.expect(&web, UPSTREAM, "/other", "RBAC").await;
     drop(guard);
     assert_eq!(mesh.fetch(&web, UPSTREAM, "/open").await, "");
+    // Each change applies to the open connection between the proxies, and replaces no listener.
+    let replaced = async || mesh.fetch(&api, 19000, "/stats?filter=listener_modified").await;
+    let before = replaced().await;
+    mesh.entry(json!({"Kind": "service-defaults", "Name": "api"})).await;
+    mesh.expect(&web, UPSTREAM, "/other", "api").await;
+    mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [{"Name": "builtin/ext-authz", "Arguments": arguments}]})).await;
+    until("the denial", async || mesh.fetch(&web, UPSTREAM, "/other").await.is_empty().then_some(())).await;
+    assert_eq!(replaced().await, before);
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod json;
 
 use crate::ext_authz::ExtensionError;
+use crate::ext_authz::Stage;
 use crate::generator::Generator;
 use crate::proto::Named;
 use crate::proto::cluster::Cluster;
@@ -120,7 +121,7 @@ impl Generator<'_> {
             Some(inbound) => {
                 self.add_inbound_authorization(&mut filters, "public_listener", manager.is_some(), inbound)
             }
-            None => self.add_authorization(&mut filters, "outbound", manager.is_some())?,
+            None => self.add_authorization(&mut filters, Stage::Outbound, manager.is_some())?,
         }
         filters.pop();
         if let Some(manager) = manager {

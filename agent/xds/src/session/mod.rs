@@ -1,7 +1,7 @@
 //! The server's side of one delta ADS stream.
 //!
 //! Updates make before they break: clusters, their endpoints, listeners and their routes are sent in this order, and a
-//! cluster is removed only after the proxy has responded to listeners and routes without it. Certificates and HTTP
+//! cluster is removed only after the proxy has responded to filters, listeners and routes without it. Certificates and HTTP
 //! intentions wait for nothing.
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ impl Session {
         // Envoy acknowledges a cluster only once it has its endpoints and certificates, so these must not wait for that.
         let first = [
             (Kind::Secret, Scope::All),
-            (Kind::Filter, Scope::Changes),
+            (Kind::Filter, Scope::Independent),
             (Kind::Cluster, Scope::Changes),
             (Kind::Endpoints, Scope::Changes),
         ];
@@ -98,10 +98,13 @@ impl Session {
             return None;
         }
         // A listener is removed at once, since a new one may need its port.
-        if let Some(response) = self.send(Kind::Listener, Scope::All).or_else(|| self.send(Kind::Routes, Scope::All)) {
+        let users = [(Kind::Filter, Scope::Changes), (Kind::Listener, Scope::All), (Kind::Routes, Scope::All)];
+        if let Some(response) = users.into_iter().find_map(|(kind, scope)| self.send(kind, scope)) {
             return Some(response);
         }
-        if !self.subscriptions[Kind::Listener as usize].is_started() || !self.is_settled(Kind::Listener) {
+        let has_filters = self.subscriptions[Kind::Filter as usize].is_idle();
+        if !self.subscriptions[Kind::Listener as usize].is_started() || !self.is_settled(Kind::Listener) || !has_filters
+        {
             return None;
         }
         [Kind::Cluster, Kind::Endpoints, Kind::Filter].into_iter().find_map(|kind| self.send(kind, Scope::All))

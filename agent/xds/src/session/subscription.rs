@@ -22,6 +22,8 @@ type Current = BTreeMap<String, EncodedResource>;
 /// Which differences may be sent now.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
+    /// All changes of resources that need no cluster.
+    Independent,
     /// All but the removal of what may still be in use.
     Changes,
     All,
@@ -215,7 +217,8 @@ impl Subscription {
         }
         let mut response = DeltaDiscoveryResponse::default();
         let mut candidate = None;
-        for (name, encoded) in current.iter().filter(|(name, _)| self.wants(name)) {
+        let may_send = |encoded: &EncodedResource| scope != Scope::Independent || !encoded.needs_clusters;
+        for (name, encoded) in current.iter().filter(|(name, encoded)| self.wants(name) && may_send(encoded)) {
             let known = self.versions.get(name);
             match self.rejected.get(name).map(|candidate| candidate.next(encoded)) {
                 None if known == Some(&encoded.version) || self.keeps_inherited(name, encoded) => {}
