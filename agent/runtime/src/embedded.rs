@@ -2,7 +2,7 @@
 
 use crate::assemble::{STOP_TIMEOUT, StartError};
 use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
-use crate::os::clock;
+use crate::os::{clock, service_manager};
 use crate::reload::ConfigSource;
 use crate::telemetry::log::LogHandle;
 use lictor_api::call::AgentAction;
@@ -37,6 +37,7 @@ impl EmbeddedAgent {
     /// # Errors
     /// If the thread cannot be created.
     pub fn spawn(config: Resolved, sources: Box<dyn ConfigSource + Send>, log: LogHandle) -> io::Result<Self> {
+        service_manager::silence_agent();
         let (state_sender, state) = watch::channel(State::Starting);
         let (stop, stop_requested) = oneshot::channel();
         let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {

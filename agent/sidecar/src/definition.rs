@@ -140,6 +140,16 @@ impl Definition {
         })
     }
 
+    /// The registration while the program's start is delayed. It fails by a check that deregisters nothing.
+    pub(crate) fn waiting_body(&self) -> Value {
+        let mut fields = Fields::of(Some(self.body.clone()));
+        fields.take("Check");
+        let notes = "Fails until lictor sidecar has started the program.";
+        let start = json!({"CheckID": format!("sidecar-start:{}", self.id), "Name": "Program start", "Notes": notes, "TTL": HEARTBEAT_TTL});
+        fields.set("Checks", [start, heartbeat_check(&self.heartbeat)]);
+        fields.0.into()
+    }
+
     /// Whether a program on this machine listens on the service's port or, as only Linux shows, still has connections there.
     pub(crate) async fn is_serving(&self) -> bool {
         match os::tcp::is_port_active(self.port) {
@@ -159,6 +169,16 @@ impl Definition {
     pub fn proxy_id(&self) -> String {
         format!("{}-sidecar-proxy", self.id)
     }
+}
+
+fn heartbeat_check(id: &str) -> Value {
+    json!({
+        "CheckID": id,
+        "Name": "Sidecar heartbeat",
+        "Notes": *HEARTBEAT_NOTES,
+        "TTL": HEARTBEAT_TTL,
+        "DeregisterCriticalServiceAfter": REMOVAL_DELAY,
+    })
 }
 
 fn default_id(name: &str, host: &str, port: u16) -> String {
@@ -278,14 +298,7 @@ impl Fields {
             check.set("CheckID", only.id.as_str());
             self.push("Checks", check.0.into());
         }
-        let heartbeat = json!({
-            "CheckID": id,
-            "Name": "Sidecar heartbeat",
-            "Notes": *HEARTBEAT_NOTES,
-            "TTL": HEARTBEAT_TTL,
-            "DeregisterCriticalServiceAfter": REMOVAL_DELAY,
-        });
-        self.push("Checks", heartbeat);
+        self.push("Checks", heartbeat_check(id));
         self.parse().map(drop)
     }
 }

@@ -325,7 +325,7 @@ mod tests {
             (vec![Some((9, 2)), Some((4, 0)), Some((5, 1))], vec![0, 2, 2, 1]),
         ] {
             let spec = UpstreamSpec::parse("api:9000", Ipv4Addr::LOCALHOST.into(), crate::Protocol::Tcp).unwrap();
-            let upstream = Upstream::new(spec, UpstreamOptions::default());
+            let upstream = Upstream::new(spec, UpstreamOptions::default(), Default::default());
             let (sizes, mut recorded) = tokio::sync::mpsc::unbounded_channel();
             let agent = Script { upstream: &upstream, responses: script.into_iter().into(), sizes };
             let check = async {

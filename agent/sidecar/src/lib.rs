@@ -86,15 +86,15 @@ impl Sidecar {
         let is_reachable = Cell::new(settings.mesh.is_none());
         let mut registration =
             settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));
-        let interrupted = tokio::select! {
-            checked = startup::check(agent, settings, &preferred, registration.as_mut()) => checked.map(|()| false)?,
-            () = events.stop() => true,
+        let early_exit = tokio::select! {
+            checked = startup::check(agent, settings, &preferred, registration.as_mut()) => checked.map(|()| None)?,
+            code = events.stop_before_start(settings) => Some(code),
         };
 
-        let (phase, phases) = watch::channel(if interrupted { Phase::Stopped } else { Phase::Starting });
+        let (phase, phases) = watch::channel(if early_exit.is_some() { Phase::Stopped } else { Phase::Starting });
         let supervision = async {
-            if interrupted {
-                return Ok(0);
+            if let Some(code) = early_exit {
+                return Ok(code);
             }
             self.proxy.start();
             let mut supervisor =
@@ -107,7 +107,7 @@ impl Sidecar {
                 None => supervisor.run(self.program.as_ref()).await,
             };
             phase.send_replace(Phase::Stopped);
-            supervisor.deliver().await;
+            supervisor.close_connections().await;
             code
         };
         let maintenance = async {
@@ -136,7 +136,7 @@ impl Sidecar {
     ) -> Result<u8, Error> {
         tokio::select! {
             started = mesh.start(agent) => started?,
-            () = supervisor.events.stop() => return Ok(0),
+            code = supervisor.events.stop_before_start(&self.settings) => return Ok(code),
         }
         tokio::select! {
             code = supervisor.run(self.program.as_ref()) => code,

@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn every_metric_is_rendered_and_documented() {
         let spec = UpstreamSpec::parse("a\"b.api:9000", Ipv4Addr::LOCALHOST.into(), Protocol::Http).unwrap();
-        let upstream = Arc::new(Upstream::new(spec, UpstreamOptions::default()));
+        let upstream = Arc::new(Upstream::new(spec, UpstreamOptions::default(), Default::default()));
         upstream.count(|counters| {
             counters.record(Outcome::Error, Some(Duration::from_millis(2)), false);
             counters.record_response(StatusCode::from_u16(999).unwrap());

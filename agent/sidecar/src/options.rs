@@ -16,6 +16,7 @@ pub enum Timer {
     Response,
     Idle,
     Ping,
+    Removal,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +48,8 @@ pub(crate) struct UpstreamOptions {
     pub(crate) limits_grpc: bool,
     pub(crate) idle_timeout: Duration,
     pub(crate) ping_interval: Duration,
+    /// How long connections stay open to an instance that has left the list.
+    pub(crate) removal_timeout: Duration,
     pub(crate) logs_access: bool,
     pub(crate) adds_forwarded_for: bool,
 }
@@ -97,6 +100,7 @@ impl Options {
             limits_grpc: find(Timer::Response).is_some_and(|(_, name, _)| !name.is_empty()),
             idle_timeout: length(Timer::Idle, Duration::ZERO),
             ping_interval: length(Timer::Ping, PING_INTERVAL),
+            removal_timeout: length(Timer::Removal, Duration::ZERO),
             logs_access: self.logs_access,
             adds_forwarded_for: self.adds_forwarded_for,
         }

@@ -25,6 +25,8 @@ const DRAIN_REASON: &str = "lictor sidecar is draining this instance";
 pub(crate) enum Phase {
     /// Registered, with a failing heartbeat.
     Starting,
+    /// The start is delayed. Only a check of its own fails, so that the instance is not deregistered.
+    Waiting,
     Serving,
     /// In maintenance.
     Draining,
@@ -41,6 +43,8 @@ pub(crate) struct Registration<'a, A> {
     is_reachable: &'a Cell<bool>,
     /// The agent has the registration of the current run of the program.
     is_current: bool,
+    /// Whether that is [`Definition::waiting_body`]; `None` while a change of it is unconfirmed.
+    is_waiting: Option<bool>,
     /// A registration was sent, whether or not its response arrived.
     was_sent: bool,
     /// As it was last logged.
@@ -87,6 +91,7 @@ impl<'a, A: Agent> Registration<'a, A> {
             service,
             is_reachable,
             is_current: false,
+            is_waiting: None,
             was_sent: false,
             is_healthy: None,
             token_version: None,
@@ -129,6 +134,11 @@ impl<'a, A: Agent> Registration<'a, A> {
     async fn apply(&mut self, phase: Phase) -> Result<(), AgentError> {
         match phase {
             Phase::Starting => self.register().await,
+            Phase::Waiting => {
+                self.send(true).await?;
+                self.is_current = self.heartbeat().await?;
+                Ok(())
+            }
             Phase::Serving => {
                 self.register().await?;
                 if !self.heartbeat().await? {
@@ -157,7 +167,14 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     pub(crate) async fn register(&mut self) -> Result<(), AgentError> {
-        if self.is_current && (self.token_version == Some(self.agent.token_version()) || self.is_replaced().await?) {
+        self.send(false).await
+    }
+
+    /// Sends the registration in one of its two forms, unless the agent has it.
+    async fn send(&mut self, is_waiting: bool) -> Result<(), AgentError> {
+        let has_other_checks = self.is_waiting != Some(is_waiting);
+        let is_unchanged = !has_other_checks && self.token_version == Some(self.agent.token_version());
+        if self.is_current && (is_unchanged || self.is_replaced().await?) {
             return Ok(());
         }
         if !self.is_current {
@@ -165,18 +182,20 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
         self.was_sent = true;
         let mut request = Request::new(Method::PUT, "/v1/agent/service/register", "");
-        request.query.extend(self.service.checks_node_address.then(|| ("check-node-address", String::new())));
+        let checks_node_address = self.service.checks_node_address && !is_waiting;
+        request.query.extend(checks_node_address.then(|| ("check-node-address", String::new())));
         let token_version = self.agent.token_version();
-        let response = self
-            .agent
-            .send(request.query("replace-existing-checks", !self.is_current).json(&self.service.body))
-            .await?;
+        let body = if is_waiting { &self.service.waiting_body() } else { &self.service.body };
+        self.is_waiting = self.is_waiting.filter(|_| !has_other_checks);
+        let replaces_checks = !self.is_current || has_other_checks;
+        let response = self.agent.send(request.query("replace-existing-checks", replaces_checks).json(body)).await?;
         // Consul reports this mistake of the client as 500.
         if response.body == Refused::RemoteScriptsDisabled.to_string() {
             return Err(AgentError::Invalid(response.reason()));
         }
         response.success()?;
         self.token_version = Some(token_version);
+        self.is_waiting = Some(is_waiting);
         if self.is_current {
             return Ok(());
         }

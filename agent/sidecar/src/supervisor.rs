@@ -3,17 +3,17 @@
 use crate::error::Error;
 use crate::options::Options;
 use crate::program::{Child, Program};
-use crate::proxy::{Proxy, Registry, has_undelivered_data};
+use crate::proxy::{Proxy, Registry};
 use crate::registration::Phase;
 use crate::settings::Settings;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::{Instant, format_duration};
-use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::Signal::{
     self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH,
 };
 use lictor_runtime::os::signals::{self, Signals};
+use lictor_runtime::os::{clock, service_manager};
 use std::io::IsTerminal as _;
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -25,6 +25,12 @@ const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Durati
 const STABLE_RUN: Duration = Duration::from_secs(30);
 /// A program that exits within this time may have gone to the background.
 const DAEMON_EXIT: Duration = Duration::from_secs(2);
+/// How long a connection without undelivered data gets to end by itself, once its program has exited.
+const LINGER: Duration = Duration::from_secs(1);
+/// Time for idle connections to close, even after the grace period.
+const CLOSE_TIME_MIN: Duration = Duration::from_millis(200);
+/// What systemd allows a program for its start by default.
+const START_TIME: Duration = Duration::from_secs(90);
 const PORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPSTREAM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -67,8 +73,18 @@ impl<'a> Events<'a> {
     }
 
     /// Waits for a request to stop while there is no program to pass signals to.
-    pub(crate) async fn stop(&mut self) {
-        while !matches!(self.next().await, SIGTERM | SIGINT | SIGQUIT) {}
+    async fn stop(&mut self) -> Signal {
+        loop {
+            if let signal @ (SIGTERM | SIGINT | SIGQUIT) = self.next().await {
+                return signal;
+            }
+        }
+    }
+
+    /// As [`Self::stop`], and returns the exit code. A job that has never run must not count as done.
+    pub(crate) async fn stop_before_start(&mut self, settings: &Settings) -> u8 {
+        let signal = self.stop().await;
+        if settings.command.is_empty() { 0 } else { 128 + signal as u8 }
     }
 
     /// Waits for SIGINT, which cuts a shutdown short.
@@ -106,8 +122,8 @@ impl Supervisor<'_, '_> {
     pub(crate) async fn run(&mut self, program: Option<&Program>) -> Result<u8, Error> {
         tokio::select! {
             biased;
-            () = wait_for_upstreams(&self.proxy.options, &self.proxy.registry) => {}
-            () = self.events.stop() => return Ok(0),
+            () = wait_for_upstreams(&self.proxy.options, &self.proxy.registry, self.phase) => {}
+            code = self.events.stop_before_start(self.settings) => return Ok(code),
         }
         match program {
             Some(program) => self.run_program(program).await,
@@ -203,6 +219,7 @@ impl Supervisor<'_, '_> {
     /// Serves a program that runs elsewhere, or none.
     async fn run_alone(&mut self) {
         self.phase.send_replace(Phase::Serving);
+        service_manager::sidecar_ready();
         self.events.stop().await;
         let drain = self.begin_drain();
         let deadline = clock::now() + drain + self.settings.grace;
@@ -218,24 +235,28 @@ impl Supervisor<'_, '_> {
                 };
                 let _ = timeout(self.settings.grace, closed).await;
             }
-            let _ = timeout(self.settings.drain, self.proxy.idle()).await;
         };
         tokio::select! {
-            () = shutdown => self.deadline = Some(deadline),
+            () = shutdown => self.deadline = Some(deadline.max(clock::now() + self.settings.drain)),
             () = self.events.interrupt() => {}
         }
     }
 
-    /// Waits until the data that the program has written is delivered: its writes have succeeded, so it assumes that.
-    pub(crate) async fn deliver(self) {
+    /// Closes the connections, once their data is delivered: the program's writes have succeeded, so it assumes that.
+    pub(crate) async fn close_connections(self) {
         let Some(deadline) = self.deadline else { return };
-        tokio::select! {
-            _ = timeout(deadline.since(clock::now()), self.proxy.delivered()) => {}
-            () = self.events.interrupt() => {}
-        }
-        if has_undelivered_data() {
+        // A program that runs elsewhere may still wait for responses.
+        let linger = if self.settings.command.is_empty() { self.settings.drain.max(LINGER) } else { LINGER };
+        let limit = deadline.since(clock::now()).max(CLOSE_TIME_MIN);
+        let is_closed = tokio::select! {
+            closed = timeout(limit, self.proxy.connections.close(linger)) => closed.is_ok(),
+            () = self.events.interrupt() => false,
+        };
+        if !is_closed {
             let grace = format_duration(self.settings.grace);
-            tracing::warn!("exiting with data that is not delivered; its recipient may need more than -grace={grace}");
+            tracing::warn!(
+                "exiting with open connections, which may have data that is not delivered; they may need more than -grace={grace}"
+            );
         }
     }
 
@@ -250,12 +271,14 @@ impl Supervisor<'_, '_> {
     }
 }
 
-async fn wait_for_upstreams(options: &Options, upstreams: &Registry) {
+async fn wait_for_upstreams(options: &Options, upstreams: &Registry, phase: &watch::Sender<Phase>) {
     let deadline = clock::now() + options.wait_timeout;
     for name in &options.awaited {
         let has_instance = || upstreams.load().iter().any(|one| one.spec.is_named(name) && one.size() > 0);
         if !has_instance() {
             tracing::info!("waiting for an instance of {name:?}");
+            phase.send_replace(Phase::Waiting);
+            service_manager::sidecar_waits(deadline.since(clock::now()) + START_TIME);
         }
         while !has_instance() && clock::now() < deadline {
             sleep(UPSTREAM_POLL_INTERVAL).await;

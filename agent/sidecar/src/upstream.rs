@@ -4,7 +4,7 @@ use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
-use crate::proxy::{Endpoint, Peer, UploadWait};
+use crate::proxy::{Connections, Connector, Endpoint, Peer, UploadWait};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
@@ -12,6 +12,7 @@ use lictor_base::time::Instant;
 use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
+use lictor_runtime::telemetry::log::ACCESS_TARGET;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(crate) struct Upstream {
     pub(crate) catalog: Mutex<Buckets>,
     /// Whether the instances are those of [`UpstreamSpec::dotted`].
     pub(crate) is_dotted: AtomicBool,
-    tls: Option<Arc<Peer>>,
+    connector: Arc<Connector>,
     /// Maximum number of requests or connections in progress.
     active_max: u64,
     state: Mutex<State>,
@@ -72,7 +73,7 @@ pub(crate) enum NoInstanceError {
 }
 
 impl Upstream {
-    pub(crate) fn new(spec: UpstreamSpec, options: UpstreamOptions) -> Self {
+    pub(crate) fn new(spec: UpstreamSpec, options: UpstreamOptions, connections: Arc<Connections>) -> Self {
         let now = clock::now();
         let state = State {
             balancer: Balancer::new(options.slow_start, Rng::new(now.0)),
@@ -87,10 +88,10 @@ impl Upstream {
         };
         Self {
             options,
+            connector: Arc::new(Connector { spec: spec.clone(), options, tls: None, connections }),
             spec,
             catalog: Mutex::default(),
             is_dotted: AtomicBool::new(false),
-            tls: None,
             active_max: u64::MAX,
             state: Mutex::new(state),
             log_throttle: OncePerMinute::new(),
@@ -98,8 +99,10 @@ impl Upstream {
     }
 
     pub(crate) fn with_connector(mut self, timeout: Option<Duration>, tls: Option<Arc<Peer>>) -> Self {
-        self.options.connect_timeout = timeout.unwrap_or(self.options.connect_timeout);
-        Self { tls, ..self }
+        let connector = Arc::make_mut(&mut self.connector);
+        connector.options.connect_timeout = timeout.unwrap_or(self.options.connect_timeout);
+        connector.tls = tls;
+        self
     }
 
     pub(crate) fn with_limit(self, active_max: u64) -> Self {
@@ -135,7 +138,7 @@ impl Upstream {
         state.is_current = true;
         state.absence_reason = listing.absence_reason();
         state.has_healthy = listing.instances.len() > listing.retained;
-        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.options, self.tls.clone()));
+        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
         state.balancer.update(clock::now(), listing.instances, create);
         let count = state.balancer.values().len();
         let has_healthy = state.has_healthy;
@@ -237,6 +240,10 @@ impl Upstream {
         if self.options.logs_access || self.log_throttle.lets() {
             tracing::warn!(upstream = %self.spec, "{error}");
         }
+    }
+
+    pub(crate) fn lists(&self, address: &Address) -> bool {
+        self.state().balancer.values().any(|endpoint| endpoint.address == *address)
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Arc<Endpoint>> {
@@ -343,8 +350,8 @@ impl Drop for Lease {
         {
             let upstream = &self.upstream.spec;
             let instance = &self.endpoint.address;
-            let ms = clock::now().since(self.started).as_millis();
-            tracing::info!(%upstream, %instance, request, status, result, ms, "access");
+            let ms = clock::now().since(self.started).as_millis() as u64;
+            tracing::info!(target: ACCESS_TARGET, %upstream, %instance, request, status, result, ms, "access");
         }
         let mut state = self.upstream.state();
         state.balancer.release(self.id);

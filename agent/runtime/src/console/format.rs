@@ -2,11 +2,15 @@
 
 use lictor_base::{escape, redact};
 use lictor_config::LogLevel;
+use serde_json::Value;
 use std::fmt::{self, Write as _};
 use tracing::{Event, Level, field};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
+/// The target of a sidecar's access log. It is written at any level, and its numbers are numbers in JSON.
+#[doc(hidden)]
+pub const ACCESS_TARGET: &str = "lictor_sidecar::upstream::access";
 /// Maximum length of a message or field in bytes.
 const FIELD_MAX: usize = 4 << 10;
 
@@ -14,7 +18,8 @@ const FIELD_MAX: usize = 4 << 10;
 #[derive(Default)]
 struct Fields {
     message: String,
-    rest: Vec<(&'static str, String)>,
+    rest: Vec<(&'static str, Value)>,
+    keeps_numbers: bool,
 }
 
 impl field::Visit for Fields {
@@ -22,8 +27,12 @@ impl field::Visit for Fields {
         let value = truncated(redact::urls(value));
         match field.name() {
             "message" => self.message = value,
-            name => self.rest.push((name, value)),
+            name => self.rest.push((name, value.into())),
         }
+    }
+
+    fn record_u64(&mut self, field: &field::Field, value: u64) {
+        self.rest.push((field.name(), if self.keeps_numbers { value.into() } else { value.to_string().into() }));
     }
 
     fn record_debug(&mut self, field: &field::Field, value: &dyn fmt::Debug) {
@@ -67,19 +76,19 @@ pub(crate) fn module(target: &str) -> String {
 
 /// An event as one line, with a newline.
 pub(crate) fn line(event: &Event<'_>, json: bool) -> String {
-    let mut fields = Fields::default();
+    let mut fields = Fields { keeps_numbers: event.metadata().target() == ACCESS_TARGET, ..Fields::default() };
     event.record(&mut fields);
     compose(json, level(event), &module(event.metadata().target()), fields)
 }
 
 /// A line of the monitor itself, formatted as if it had been logged.
 pub(crate) fn own_line(json: bool, message: &str) -> String {
-    compose(json, LogLevel::Warn, "agent.monitor", Fields { message: message.to_owned(), rest: Vec::new() })
+    compose(json, LogLevel::Warn, "agent.monitor", Fields { message: message.to_owned(), ..Fields::default() })
 }
 
 /// A message as a line of JSON, formatted as if it had been logged.
 pub(super) fn json_line(level: LogLevel, message: &str) -> String {
-    compose(true, level, "agent", Fields { message: redact::urls(message), rest: Vec::new() })
+    compose(true, level, "agent", Fields { message: redact::urls(message), ..Fields::default() })
 }
 
 fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String {
@@ -93,10 +102,8 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
         set("@message", fields.message);
         set("@module", module.to_owned());
         set("@timestamp", time);
-        for (key, value) in fields.rest {
-            set(key, value);
-        }
-        return escape::line(&serde_json::Value::Object(object).to_string()) + "\n";
+        object.extend(fields.rest.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        return escape::line(&Value::Object(object).to_string()) + "\n";
     }
     let level = format!("[{}]", level.name());
     let mut line = format!("{time} {level:<7} {module}: {}", fields.message);
@@ -104,7 +111,10 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
         line.push(':');
     }
     for (key, value) in fields.rest {
-        let _ = write!(line, " {key}={value}");
+        let _ = match value {
+            Value::String(text) => write!(line, " {key}={text}"),
+            number => write!(line, " {key}={number}"),
+        };
     }
     escape::line(&line) + "\n"
 }

@@ -59,7 +59,11 @@ pub fn supervised(original: Option<OpenFiles>, program: &str, arguments: &[Strin
 
 /// Whether systemd has passed listening sockets to this process (`sd_listen_fds`).
 pub fn has_sockets_from_systemd(process: u32) -> bool {
-    std::env::var("LISTEN_PID").is_ok_and(|pid| pid.parse() == Ok(process))
+    names_process("LISTEN_PID", process)
+}
+
+fn names_process(variable: &str, process: u32) -> bool {
+    std::env::var(variable).is_ok_and(|pid| pid.parse() == Ok(process))
 }
 
 /// Why a program could not be started. Known when its process has ended.
@@ -107,8 +111,8 @@ fn exec(files: OpenFiles, command: &mut Command) -> io::Error {
 fn exec_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let parent: u32 = arguments.next()?.to_str()?.parse().ok()?;
     let (files, mut command) = target(arguments)?;
-    if has_sockets_from_systemd(parent) {
-        command.env("LISTEN_PID", std::process::id().to_string());
+    for variable in ["LISTEN_PID", "WATCHDOG_PID"].into_iter().filter(|variable| names_process(variable, parent)) {
+        command.env(variable, std::process::id().to_string());
     }
     // Otherwise the program of a killed sidecar would keep its port, and the next sidecar could not start.
     // A program with its own group has a watchdog, and may take a second signal as an order to abort.

@@ -17,6 +17,25 @@ const SLOW_LOAD: Duration = Duration::from_secs(15);
 /// With this delay, restarts stay below the start limit of `dist/lictor.service`.
 const MISSING_ADDRESS_DELAY: Duration = Duration::from_secs(5);
 
+/// Whether the agent is only a part of this process, and so must not speak for it.
+static IS_EMBEDDED: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn silence_agent() {
+    IS_EMBEDDED.store(true, Relaxed);
+}
+
+/// A sidecar without a program serves.
+#[doc(hidden)]
+pub fn sidecar_ready() {
+    send_or_warn(&[NotifyState::Ready]);
+}
+
+/// A sidecar may wait this long before it starts its program, which then needs time of its own.
+#[doc(hidden)]
+pub fn sidecar_waits(limit: Duration) {
+    send_or_warn(&[NotifyState::ExtendTimeoutUsec(limit.as_micros().try_into().unwrap_or(u32::MAX))]);
+}
+
 fn socket_name() -> Option<OsString> {
     std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
 }
@@ -34,6 +53,12 @@ fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
 }
 
 fn notify_or_warn(states: &[NotifyState<'_>]) {
+    if !IS_EMBEDDED.load(Relaxed) {
+        send_or_warn(states);
+    }
+}
+
+fn send_or_warn(states: &[NotifyState<'_>]) {
     if let Err(error) = notify(states) {
         tracing::warn!(
             "the service manager cannot be notified at $NOTIFY_SOCKET: {}",

@@ -20,6 +20,8 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, reload};
 
+pub use format::ACCESS_TARGET;
+
 struct LineFormat {
     json: bool,
 }
@@ -48,7 +50,7 @@ where
 fn targets(level: LogLevel) -> Targets {
     let own = threshold(level);
     let others = own.min(Level::WARN);
-    Targets::new().with_default(others).with_target("lictor", own)
+    Targets::new().with_default(others).with_target("lictor", own).with_target(ACCESS_TARGET, Level::INFO)
 }
 
 /// Changes the level of the log while it is written.

@@ -3,7 +3,9 @@
 use super::intentions::{Denial, Policy};
 use super::path::{EscapedSlashes, Normalization, Normalized, replace_path};
 use crate::failover::Fallbacks;
-use crate::proxy::{self, Credentials, ForwardingPolicy, Identity, Plan, Rejection, Router, Stream};
+use crate::proxy::{
+    self, Connections, Credentials, ForwardingPolicy, Identity, Owner, Plan, Rejection, Router, Stream,
+};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::header::{HOST, TRANSFER_ENCODING};
@@ -14,8 +16,8 @@ use lictor_runtime::os::exhaustion::OncePerMinute;
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -141,6 +143,7 @@ pub(super) struct InboundConfig {
 pub(super) struct Inbound {
     pub(super) service: String,
     credentials: Arc<Credentials>,
+    all_connections: Arc<Connections>,
     config: ArcSwap<InboundConfig>,
     /// Wakes the TCP connections when the intentions change.
     policy_changes: watch::Sender<()>,
@@ -158,11 +161,17 @@ struct Accepted {
 }
 
 impl Inbound {
-    pub(super) fn new(service: String, credentials: Arc<Credentials>, config: InboundConfig) -> Self {
+    pub(super) fn new(
+        service: String,
+        credentials: Arc<Credentials>,
+        all_connections: Arc<Connections>,
+        config: InboundConfig,
+    ) -> Self {
         let config = ArcSwap::from_pointee(config);
         Self {
             service,
             credentials,
+            all_connections,
             config,
             policy_changes: watch::Sender::default(),
             connections: 0.into(),
@@ -184,16 +193,22 @@ impl Inbound {
         self.configure(InboundConfig { policy, ..InboundConfig::clone(&self.config.load()) });
     }
 
-    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, address: SocketAddr, buffers: Arc<Semaphore>) {
+    pub(super) async fn serve(
+        self: Arc<Self>,
+        socket: TcpStream,
+        address: SocketAddr,
+        buffers: Arc<Semaphore>,
+        owner: Owner,
+    ) {
         let others = self.connections.fetch_add(1, Ordering::Relaxed);
         // Boxed, so that an established connection does not keep the memory for the handshake.
         match Box::pin(self.accept(socket, others)).await {
             Ok(Accepted { stream, identity, is_http: true }) => {
                 let client_cert = HeaderValue::try_from(format!("URI={}", identity.uri)).ok();
                 let client = Client { inbound: Arc::clone(&self), source: identity.service, client_cert };
-                proxy::serve_http(stream, Arc::new(client), buffers).await;
+                proxy::serve_http(stream, Arc::new(client), buffers, owner).await;
             }
-            Ok(Accepted { stream, identity, is_http: false }) => self.serve_tcp(stream, &identity.service).await,
+            Ok(Accepted { stream, identity, is_http: false }) => self.serve_tcp(stream, &identity.service, owner).await,
             // TCP health checks close the connection without a handshake.
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
             Err(error) => {
@@ -215,15 +230,16 @@ impl Inbound {
         let (stream, identity) =
             timeout(HANDSHAKE_TIMEOUT, self.credentials.accept(socket, config.http.is_some())).await??;
         config.local.count(|counters| counters.connections += 1);
+        let stream = stream.watched(&self.all_connections, Weak::new());
         Ok(Accepted { stream, identity, is_http: config.http.is_some() })
     }
 
     /// The connection is closed when the intentions no longer allow it.
-    async fn serve_tcp(&self, stream: Stream, source: &str) {
+    async fn serve_tcp(&self, stream: Stream, source: &str, owner: Owner) {
         let mut changes = self.policy_changes.subscribe();
         let Some(local) = self.authorize_connection(source) else { return };
         tokio::select! {
-            () = proxy::serve_tcp(stream, local, Fallbacks::default()) => {}
+            () = proxy::serve_tcp(stream, local, Fallbacks::default(), owner) => {}
             () = async { while changes.changed().await.is_ok() && self.authorize_connection(source).is_some() {} } => {}
         }
     }

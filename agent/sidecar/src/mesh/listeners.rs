@@ -7,7 +7,7 @@ use super::outbound::{Outbound, OutboundConfig};
 use super::routes::{RouteTable, http_version};
 use super::targets::{Target, Targets, listing, local_listing, local_target};
 use crate::error::Error;
-use crate::proxy::{self, Credentials, ForwardingPolicy, Proxy, Stream};
+use crate::proxy::{self, Connections, Credentials, ForwardingPolicy, Proxy, Stream};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use arc_swap::ArcSwap;
 use http::Version;
@@ -15,7 +15,6 @@ use lictor_base::rng::Rng;
 use lictor_catalog::mesh::{Upstream, UpstreamConfig, is_http};
 use lictor_mesh::{ExposedPath, Intentions, Registration, Sidecar, Snapshot};
 use lictor_notation::weak;
-use lictor_runtime::net::listener::next_client;
 use lictor_runtime::os::clock;
 use serde::Deserialize;
 use serde_json::Value;
@@ -134,7 +133,7 @@ impl<'a> Listeners<'a> {
             };
             match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
-                    let accepting = accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers));
+                    let accepting = accept(socket, listener.handler.clone(), &self.proxy.connections);
                     listener.task = Some(self.proxy.runtime.spawn(accepting).abort_handle());
                     tracing::info!("{purpose} is at {address}");
                 }
@@ -244,7 +243,12 @@ impl<'a> Listeners<'a> {
             return Handler::Inbound(Arc::clone(inbound));
         }
         self.deny_inbound();
-        let inbound = Inbound::new(service.to_owned(), Arc::clone(&self.credentials), config);
+        let inbound = Inbound::new(
+            service.to_owned(),
+            Arc::clone(&self.credentials),
+            Arc::clone(&self.proxy.connections),
+            config,
+        );
         Handler::Inbound(Arc::clone(self.inbound.insert(Arc::new(inbound))))
     }
 
@@ -280,21 +284,28 @@ impl<'a> Listeners<'a> {
     }
 }
 
-async fn accept(listener: Arc<TcpListener>, handler: Handler, workers: Arc<proxy::Workers>) {
+fn accept(
+    listener: Arc<TcpListener>,
+    handler: Handler,
+    connections: &Arc<Connections>,
+) -> impl Future<Output = ()> + use<> {
     let buffers = Arc::new(Semaphore::new(proxy::BUFFERED_MAX));
-    loop {
-        let (socket, address) = next_client(|| listener.accept()).await;
+    connections.accept(listener, move |connections, socket, address| {
+        let buffers = Arc::clone(&buffers);
         match handler.clone() {
             Handler::Inbound(inbound) => {
-                workers.spawn(socket, |socket| inbound.serve(socket, address, Arc::clone(&buffers)))
+                connections.spawn(socket, move |socket, owner| inbound.serve(socket, address, buffers, owner));
             }
-            Handler::Outbound(outbound) => workers.spawn(socket, |socket| outbound.serve(socket, Arc::clone(&buffers))),
+            Handler::Outbound(outbound) => {
+                connections.spawn(socket, |socket, owner| outbound.serve(socket, buffers, owner))
+            }
             Handler::Exposed(exposed) if !exposed.allows(address.ip()) => {}
             Handler::Exposed(exposed) => {
-                workers.spawn(socket, |socket| proxy::serve_http(Stream::plain(socket), exposed, Arc::clone(&buffers)));
+                connections
+                    .spawn(socket, |socket, owner| proxy::serve_http(Stream::plain(socket), exposed, buffers, owner));
             }
         }
-    }
+    })
 }
 
 fn positive(number: impl TryInto<u64>) -> Option<u64> {

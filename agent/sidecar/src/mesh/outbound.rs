@@ -2,7 +2,7 @@
 
 use super::routes::{Destination, RouteTable};
 use crate::failover;
-use crate::proxy::{self, Plan, Rejection, Router, Stream};
+use crate::proxy::{self, Owner, Plan, Rejection, Router, Stream};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::request;
@@ -30,7 +30,7 @@ pub(super) struct Outbound {
 }
 
 impl Outbound {
-    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, buffers: Arc<Semaphore>) {
+    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, buffers: Arc<Semaphore>, owner: Owner) {
         let config = self.config.load_full();
         let is_http = config.is_http;
         let stream = Stream::plain(socket);
@@ -46,9 +46,9 @@ impl Outbound {
         // A long connection must not keep targets alive that have left the chain.
         drop(config);
         if is_http {
-            proxy::serve_http(stream, self, buffers).await;
+            proxy::serve_http(stream, self, buffers, owner).await;
         } else if let Some((target, fallbacks)) = target {
-            proxy::serve_tcp(stream, target, fallbacks).await;
+            proxy::serve_tcp(stream, target, fallbacks, owner).await;
         }
     }
 }

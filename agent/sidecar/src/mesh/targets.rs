@@ -64,7 +64,8 @@ impl<'a> Targets<'a> {
                 service: target.spec.service.clone(),
             })
         });
-        let upstream = Upstream::new(target.spec.clone(), self.proxy.options.of(&target.spec, self.settings));
+        let options = self.proxy.options.of(&target.spec, self.settings);
+        let upstream = Upstream::new(target.spec.clone(), options, Arc::clone(&self.proxy.connections));
         upstream.set_zone(self.proxy.zone());
         upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max)
     }

@@ -27,3 +27,84 @@ pub(crate) fn set_acknowledgement_timeout(socket: &SockRef<'_>, timeout: Duratio
 pub(crate) fn set_acknowledgement_timeout(_socket: &SockRef<'_>, _timeout: Duration) -> io::Result<()> {
     Ok(())
 }
+
+/// What has become of the data that a socket has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SendState {
+    /// In bytes.
+    pub(crate) unacknowledged: u32,
+    /// Retransmissions or probes in a row to which the peer has not responded.
+    pub(crate) retransmissions: u8,
+}
+
+/// Asks Linux through `sock_diag(7)`.
+#[cfg(target_os = "linux")]
+pub(crate) fn send_state(socket: &tokio::net::TcpStream) -> io::Result<SendState> {
+    use nix::libc::{AF_INET, AF_INET6, AF_NETLINK, IPPROTO_TCP, NETLINK_SOCK_DIAG, NLM_F_REQUEST};
+    use socket2::{Socket, Type};
+    use std::io::Read as _;
+    use std::net::{IpAddr, SocketAddr};
+
+    const SOCK_DIAG_BY_FAMILY: u16 = 20;
+    const REQUEST_SIZE: u32 = 72;
+    // The offsets of `nlmsg_type`, `idiag_retrans` and `idiag_wqueue` in the response.
+    const TYPE: usize = 4;
+    const RETRANSMISSIONS: usize = 19;
+    const QUEUE: usize = 76;
+
+    let ends = [socket.local_addr()?, socket.peer_addr()?];
+    let octets = |end: SocketAddr| match end.ip() {
+        IpAddr::V4(ip) => (u128::from(ip.to_bits()) << 96).to_be_bytes(),
+        IpAddr::V6(ip) => ip.octets(),
+    };
+    let family = if ends[0].is_ipv4() { AF_INET } else { AF_INET6 };
+    let request = [
+        // `nlmsghdr`
+        &REQUEST_SIZE.to_ne_bytes()[..],
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &(NLM_F_REQUEST as u16).to_ne_bytes(),
+        &[0; 8],
+        // `inet_diag_req_v2`, for any state
+        &[family as u8, IPPROTO_TCP as u8, 0, 0],
+        &[0xff; 4],
+        // `inet_diag_sockid`, with any interface and no cookie
+        ends.map(|end| end.port().to_be_bytes()).as_flattened(),
+        ends.map(octets).as_flattened(),
+        &[0; 4],
+        &[0xff; 8],
+    ]
+    .concat();
+    // The kernel responds within the call that sends.
+    let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM.nonblocking(), Some(NETLINK_SOCK_DIAG.into()))?;
+    kernel.send(&request)?;
+    let mut response = [0; 256];
+    let size = kernel.read(&mut response)?;
+    let is_found = response[TYPE..].starts_with(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
+    let queue = response[..size].get(QUEUE..).and_then(<[u8]>::first_chunk).filter(|_| is_found);
+    let unacknowledged = u32::from_ne_bytes(*queue.ok_or(io::ErrorKind::NotFound)?);
+    Ok(SendState { unacknowledged, retransmissions: response[RETRANSMISSIONS] })
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn send_state(_socket: &tokio::net::TcpStream) -> io::Result<SendState> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use tokio::net::{TcpListener, TcpStream};
+
+    #[tokio::test]
+    async fn data_for_a_peer_that_does_not_read_is_not_retransmitted() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        // Some sandboxes have no netlink.
+        let Ok(state) = send_state(&socket) else { return };
+        assert_eq!(state, SendState { unacknowledged: 0, retransmissions: 0 });
+        socket.writable().await.unwrap();
+        while socket.try_write(&[0; 4096]).is_ok() {}
+        let state = send_state(&socket).unwrap();
+        assert!(state.unacknowledged > 0 && state.retransmissions < 3, "{state:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! The body of a request or a response on its way through the proxy.
 
-use super::delivery::Undelivered;
+use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -26,8 +26,11 @@ struct TrackedChunk {
 }
 
 impl TrackedChunk {
-    fn wrap(data: Bytes) -> Bytes {
-        Bytes::from_owner(Self { data, _undelivered: Undelivered::new() })
+    fn wrap(data: Bytes, owner: &Owner) -> Bytes {
+        if data.len() < TRACKED_MIN {
+            return data;
+        }
+        Bytes::from_owner(Self { data, _undelivered: Undelivered::new(owner, true) })
     }
 }
 
@@ -77,7 +80,7 @@ pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, conte
     if let Some(idle) = idle {
         idle.touch();
     }
-    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(TrackedChunk::wrap))))
+    Poll::Ready(frame)
 }
 
 /// The part that was read already, followed by the rest.
@@ -87,6 +90,8 @@ pub(super) struct Body {
     trailers: Option<Box<HeaderMap>>,
     rest: Option<Source>,
     reader: Option<Box<dyn Reader>>,
+    /// Set except while it waits for its sender.
+    pub(super) undelivered: Option<Undelivered>,
 }
 
 impl From<String> for Body {
@@ -168,6 +173,20 @@ impl Body {
     pub(super) fn set_reader(&mut self, reader: impl Reader + 'static) {
         self.reader = Some(Box::new(reader));
     }
+
+    fn next_frame(&mut self, context: &mut Context<'_>) -> NextFrame {
+        if !self.data.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.data)))));
+        }
+        if let Some(trailers) = self.trailers.take() {
+            return Poll::Ready(Some(Ok(Frame::trailers(*trailers))));
+        }
+        match self {
+            Self { rest: Some(rest), reader: Some(reader), .. } => reader.poll_frame(rest, context),
+            Self { rest: Some(rest), .. } => rest.poll_frame(context),
+            Self { rest: None, .. } => Poll::Ready(None),
+        }
+    }
 }
 
 impl hyper::body::Body for Body {
@@ -175,22 +194,10 @@ impl hyper::body::Body for Body {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        if !self.data.is_empty() {
-            let data = std::mem::take(&mut self.data);
-            return Poll::Ready(Some(Ok(Frame::data(if data.len() < TRACKED_MIN {
-                data
-            } else {
-                TrackedChunk::wrap(data)
-            }))));
-        }
-        if let Some(trailers) = self.trailers.take() {
-            return Poll::Ready(Some(Ok(Frame::trailers(*trailers))));
-        }
-        match &mut *self {
-            Self { rest: Some(rest), reader: Some(reader), .. } => reader.poll_frame(rest, context),
-            Self { rest: Some(rest), .. } => poll_within(rest, &mut None, context),
-            Self { rest: None, .. } => Poll::Ready(None),
-        }
+        let frame = self.next_frame(context);
+        let Some(undelivered) = &mut self.undelivered else { return frame };
+        undelivered.set(frame.is_ready());
+        frame.map_ok(|frame| frame.map_data(|data| TrackedChunk::wrap(data, undelivered.owner())))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -5,26 +5,29 @@
 //! when the next request arrives.
 
 use super::body::{Body, BodyError, NextFrame};
+use super::connections::{Owner, SETTLE_TIME, Undelivered};
 use super::forward::{StreamReset, forward};
 use super::headers::escape_target;
 use super::router::Router;
 use super::stream::Stream;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use bytes::{Buf as _, Bytes};
-use http::StatusCode;
-use hyper::body::SizeHint;
+use futures_util::future::{BoxFuture, Either, FutureExt as _};
+use http::{Request, Response, StatusCode};
+use hyper::body::{Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use lictor_base::sync::lock;
 use lictor_runtime::limits::HEADERS_MAX;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::IpAddr;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -38,9 +41,9 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 const READ_SIZE: usize = 8 << 10;
 
 /// `buffers` has a permit for each connection that may stay with hyper.
-pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<Semaphore>) {
+pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<Semaphore>, owner: Owner) {
     let address = stream.socket().peer_addr().ok().map(|address| address.ip());
-    let mut client = Socket { address, ..Socket::new(stream, Bytes::new()) };
+    let mut client = Socket { address, ..Socket::new(stream, Bytes::new(), &owner) };
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
             return;
@@ -48,22 +51,32 @@ pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<
     }
     // Both are boxed, so that an idle connection does not keep their memory.
     if client.unread.starts_with(HTTP2_START) {
-        return Box::pin(serve_http2(client, router)).await;
+        return Box::pin(serve_http2(client, router, &owner)).await;
     }
-    while let Some(idle) = Box::pin(serve_http1(client, &*router, &buffers)).await {
+    while let Some(idle) = Box::pin(serve_http1(client, &*router, &buffers, &owner)).await {
         client = idle;
-        if client.unread.is_empty() && !client.receive().await {
+        if !client.unread.is_empty() {
+            continue;
+        }
+        let closing = std::future::poll_fn(|_| if owner.is_closing() { Poll::Ready(false) } else { Poll::Pending });
+        let has_request = tokio::select! {
+            biased;
+            has_request = client.receive() => has_request,
+            has_request = closing => has_request,
+        };
+        if !has_request {
             return;
         }
     }
 }
 
-async fn serve_http2(client: Socket, router: Arc<dyn Router>) {
+async fn serve_http2(mut client: Socket, router: Arc<dyn Router>, owner: &Owner) {
     let address = client.address;
     let service = service_fn(|request| {
         let router = Arc::clone(&router);
+        let owner = owner.clone();
         async move {
-            let (response, _) = forward(&*router, request, address).await;
+            let (response, _) = forward(&*router, request, address, &owner).await;
             match response.extensions().get() {
                 Some(StreamReset(reason)) => Err(h2::Error::from(*reason)),
                 None => Ok(response),
@@ -75,12 +88,25 @@ async fn serve_http2(client: Socket, router: Arc<dyn Router>) {
     builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     // A fan-out cancels many calls at once, which h2 would take for an attack.
     builder.max_pending_accept_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
+    let mut connection = builder.serve_connection(TokioIo::new(&mut client), service);
+    let mut is_closing = false;
+    let served = std::future::poll_fn(|context| {
+        if owner.is_closing() && !std::mem::replace(&mut is_closing, true) {
+            Pin::new(&mut connection).graceful_shutdown();
+        }
+        Pin::new(&mut connection).poll(context)
+    });
     // An error concerns only this client.
-    let _ = builder.serve_connection(TokioIo::new(client), service).await;
+    let _ = served.await;
+    drop(connection);
+    // The client acknowledges the last responses, and a closed socket would answer that with a reset.
+    if is_closing {
+        client.discard_input().await;
+    }
 }
 
 /// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
-async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphore) -> Option<Socket> {
+async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphore, owner: &Owner) -> Option<Socket> {
     let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
     let address = client.address;
@@ -88,15 +114,14 @@ async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphor
         client.unread = escaped.into();
     }
     activity.is_reusable.store(false, Relaxed);
-    let service = service_fn(|request: http::Request<_>| {
-        let is_http_10 = request.version() == http::Version::HTTP_10;
-        let pending = PendingResponse::new(&activity);
-        async move {
-            let (response, was_received) = forward(router, request, address).await;
-            let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-            pending.0.is_reusable.store(was_received && !is_tunnel, Relaxed);
-            pending.0.needs_shutdown.store(is_tunnel || (is_http_10 && !response.body().is_complete()), Relaxed);
-            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _pending: pending }))
+    let abandoned = Mutex::new(None);
+    let service = service_fn(|request: Request<Incoming>| {
+        let is_safe = request.method().is_safe();
+        let response = respond(router, request, address, PendingResponse::new(&activity), owner);
+        if is_safe {
+            Either::Left(response)
+        } else {
+            Either::Right(LastingRequest { response: Some(Box::pin(response)), abandoned: &abandoned })
         }
     });
     let mut connection = http1::Builder::new()
@@ -106,21 +131,70 @@ async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphor
         .with_upgrades();
     let end = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
         Poll::Ready(result) => Poll::Ready(Some(result)),
-        Poll::Pending if permit.is_none() && activity.is_idle() => Poll::Ready(None),
+        Poll::Pending if (permit.is_none() || owner.is_closing()) && activity.is_idle() => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     });
     let end = end.await;
-    let parts = connection.into_parts()?;
-    let mut client = parts.io.into_inner();
+    let (io, read_buf) = connection.into_parts().map(|parts| (parts.io, parts.read_buf))?;
+    let mut client = io.into_inner();
     if let Some(result) = end {
         if result.is_ok() && !activity.is_reusable.load(Relaxed) {
-            let _ = tokio::time::timeout(LINGER_TIME, tokio::io::copy(&mut client, &mut tokio::io::sink())).await;
+            client.discard_input().await;
         }
+        drop(client);
+        let response = lock(&abandoned).take()?;
+        futures_util::future::select(response, pin!(owner.delivered())).await;
+        // The connection to the instance ends in its own task, and an exit before that would reset it.
+        Box::pin(tokio::time::sleep(SETTLE_TIME)).await;
         return None;
     }
     // hyper may have read the beginning of the next request.
-    client.unread = [parts.read_buf, std::mem::take(&mut client.unread)].concat().into();
+    client.unread = [read_buf, std::mem::take(&mut client.unread)].concat().into();
     Some(client)
+}
+
+type Http1Response = Result<Response<ResponseBody>, Infallible>;
+
+fn respond(
+    router: &dyn Router,
+    request: Request<Incoming>,
+    address: Option<IpAddr>,
+    pending: PendingResponse,
+    owner: &Owner,
+) -> impl Future<Output = Http1Response> {
+    let is_http_10 = request.version() == http::Version::HTTP_10;
+    forward(router, request, address, owner).map(move |(response, was_received)| {
+        let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        pending.0.is_reusable.store(was_received && !is_tunnel, Relaxed);
+        pending.0.needs_shutdown.store(is_tunnel || (is_http_10 && !response.body().is_complete()), Relaxed);
+        Ok(response.map(|body| ResponseBody { body, _pending: pending }))
+    })
+}
+
+/// A request that writes. A client may send it and close without waiting, and hyper drops it then. It must still reach its
+/// instance, as it would over a direct connection.
+struct LastingRequest<'a, 'r> {
+    response: Option<BoxFuture<'r, Http1Response>>,
+    abandoned: &'a Mutex<Option<BoxFuture<'r, Http1Response>>>,
+}
+
+impl Future for LastingRequest<'_, '_> {
+    type Output = Http1Response;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Http1Response> {
+        let Some(response) = &mut self.response else { return Poll::Pending };
+        let response = ready!(response.poll_unpin(context));
+        self.response = None;
+        Poll::Ready(response)
+    }
+}
+
+impl Drop for LastingRequest<'_, '_> {
+    fn drop(&mut self) {
+        if self.response.is_some() {
+            *lock(self.abandoned) = self.response.take();
+        }
+    }
 }
 
 /// What hyper is doing with a connection. Only the connection's task changes it.
@@ -186,11 +260,21 @@ pub(super) struct Socket {
     stream: Stream,
     unread: Bytes,
     activity: Arc<Activity>,
+    undelivered: Undelivered,
 }
 
 impl Socket {
-    pub(super) fn new(stream: Stream, unread: Bytes) -> Self {
-        Self { address: None, stream, unread, activity: Arc::default() }
+    pub(super) fn new(stream: Stream, unread: Bytes, owner: &Owner) -> Self {
+        Self { address: None, stream, unread, activity: Arc::default(), undelivered: Undelivered::new(owner, false) }
+    }
+
+    fn set_blocked(&mut self, is_blocked: bool) {
+        self.activity.is_blocked.store(is_blocked, Relaxed);
+        self.undelivered.set(is_blocked);
+    }
+
+    async fn discard_input(&mut self) {
+        let _ = tokio::time::timeout(LINGER_TIME, tokio::io::copy(self, &mut tokio::io::sink())).await;
     }
 
     /// Waits for more bytes without holding a buffer. Returns false if the connection has ended.
@@ -246,7 +330,7 @@ impl AsyncWrite for Socket {
             self.stream.set_reset_on_close(true);
         }
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.activity.is_blocked.store(result.is_pending(), Relaxed);
+        self.set_blocked(result.is_pending());
         result
     }
 
@@ -256,7 +340,7 @@ impl AsyncWrite for Socket {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.stream).poll_flush(context);
-        self.activity.is_blocked.store(result.is_pending(), Relaxed);
+        self.set_blocked(result.is_pending());
         result
     }
 

@@ -1,12 +1,15 @@
 //! The connections to one instance. They close when the instance has left the list and its last request has ended.
 
 use super::body::Body;
+use super::connections::Connections;
 use super::stream::Stream;
 use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
 use crate::options::UpstreamOptions;
 use crate::os;
+use crate::settings::UpstreamSpec;
+use crate::upstream::Upstream;
 use futures_util::future::Either;
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
@@ -22,7 +25,7 @@ use lictor_runtime::os::socket::limit_unsent;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -47,10 +50,20 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection, unless the instance allows fewer.
 const STREAMS_MAX: usize = 100;
 
+/// What the endpoints of an upstream have in common.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub(crate) spec: UpstreamSpec,
+    pub(crate) options: UpstreamOptions,
+    pub(crate) tls: Option<Arc<Peer>>,
+    pub(crate) connections: Arc<Connections>,
+}
+
 pub(crate) struct Endpoint {
     pub(crate) address: Address,
-    options: UpstreamOptions,
-    tls: Option<Arc<Peer>>,
+    connector: Arc<Connector>,
+    /// Since when the sweep has missed it in its upstream's list.
+    missing_since: Mutex<Option<Instant>>,
     pool: Mutex<Pool>,
     /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
     /// cause of the last failure.
@@ -107,11 +120,27 @@ impl Sender {
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: Address, options: UpstreamOptions, tls: Option<Arc<Peer>>) -> Self {
-        Self { address, options, tls, pool: Mutex::default(), opening: tokio::sync::Mutex::default() }
+    pub(crate) fn new(address: Address, connector: Arc<Connector>) -> Self {
+        Self {
+            address,
+            connector,
+            missing_since: Mutex::default(),
+            pool: Mutex::default(),
+            opening: tokio::sync::Mutex::default(),
+        }
     }
 
-    pub(super) async fn connect(&self) -> Result<Stream, ConnectError> {
+    /// Whether it has been out of the list for `-removal-timeout`. An instance that has returned has a new endpoint, and in the mesh
+    /// also its upstream may be new.
+    pub(super) fn is_overdue(&self, upstreams: &[Arc<Upstream>], now: Instant) -> bool {
+        let is_listed =
+            upstreams.iter().any(|upstream| upstream.spec == self.connector.spec && upstream.lists(&self.address));
+        let mut missing_since = lock(&self.missing_since);
+        *missing_since = missing_since.or(Some(now)).filter(|_| !is_listed);
+        missing_since.is_some_and(|since| now.since(since) >= self.connector.options.removal_timeout)
+    }
+
+    pub(super) async fn connect(self: &Arc<Self>) -> Result<Stream, ConnectError> {
         self.with_timeout(self.open_stream()).await
     }
 
@@ -133,12 +162,12 @@ impl Endpoint {
         // A connection may still be sending the body of its last request.
         let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
-            || self.tls.is_some()
+            || self.connector.tls.is_some()
             || clock::now().since(pool.idle[position].since) < UNREPEATABLE_IDLE_TIMEOUT;
         is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
     }
 
-    pub(super) async fn open(&self, version: Version) -> Result<Sender, ConnectError> {
+    pub(super) async fn open(self: &Arc<Self>, version: Version) -> Result<Sender, ConnectError> {
         match version {
             Version::HTTP_2 => {
                 self.open_http2().await.map_err(|source| ConnectError { address: self.address.clone(), source })
@@ -163,7 +192,7 @@ impl Endpoint {
     pub(super) fn close_idle(&self) {
         let now = clock::now();
         let mut pool = self.pool();
-        let limit = if self.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+        let limit = if self.connector.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
         pool.idle.retain(|idle| !idle.sender.is_closed() && now.since(idle.since) < limit);
         let mut is_first = true;
         pool.multiplexed.retain(|(sender, _)| {
@@ -176,21 +205,25 @@ impl Endpoint {
     }
 
     async fn with_timeout<T>(&self, open: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
-        let limit = Some(self.options.connect_timeout).filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
+        let limit =
+            Some(self.connector.options.connect_timeout).filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
         let result = timeout(limit, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         result.map_err(|source| ConnectError { address: self.address.clone(), source })
     }
 
-    async fn open_stream(&self) -> io::Result<Stream> {
+    async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let stream = dial::host(&self.address.host, self.address.port).await?;
         configure(&SockRef::from(&stream))?;
-        match &self.tls {
-            Some(peer) => Box::pin(peer.connect(stream)).await,
-            None => Ok(Stream::plain(stream)),
-        }
+        let Connector { options, tls, connections, .. } = &*self.connector;
+        let stream = match tls {
+            Some(peer) => Box::pin(peer.connect(stream)).await?,
+            None => Stream::plain(stream),
+        };
+        Ok(stream
+            .watched(connections, if options.removal_timeout.is_zero() { Weak::new() } else { Arc::downgrade(self) }))
     }
 
-    async fn open_http1(&self) -> io::Result<http1::SendRequest<Body>> {
+    async fn open_http1(self: &Arc<Self>) -> io::Result<http1::SendRequest<Body>> {
         let mut stream = self.open_stream().await?;
         stream.set_reset_on_close(true);
         stream.ignores_write_errors = true;
@@ -201,7 +234,7 @@ impl Endpoint {
         Ok(sender)
     }
 
-    async fn open_http2(&self) -> io::Result<Sender> {
+    async fn open_http2(self: &Arc<Self>) -> io::Result<Sender> {
         let started = clock::now();
         let mut failure = self.opening.lock().await;
         if let Some(sender) = self.reuse(Version::HTTP_2, false) {
@@ -215,8 +248,8 @@ impl Endpoint {
         os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .keep_alive_interval(Some(self.options.ping_interval).filter(|interval| !interval.is_zero()))
-            .keep_alive_timeout(self.options.ping_interval.min(PING_TIMEOUT))
+            .keep_alive_interval(Some(self.connector.options.ping_interval).filter(|interval| !interval.is_zero()))
+            .keep_alive_timeout(self.connector.options.ping_interval.min(PING_TIMEOUT))
             // Frames that cross a cancellation are legal (RFC 9113, section 5.1), and must not end other clients' streams.
             .max_concurrent_reset_streams(CANCELLED_MAX)
             .max_local_error_reset_streams(None)

@@ -1,6 +1,7 @@
 //! The streamed parts of one request and its response, and what their end says about the instance.
 
 use super::body::{Body, NextFrame, Reader, Source, poll_within};
+use super::connections::Owner;
 use super::endpoint::Sender;
 use super::headers;
 use super::idle::IdleTimer;
@@ -117,7 +118,7 @@ impl Exchange {
         sender: Sender,
         idle: Option<IdleTimer>,
         response: Response<Body>,
-        upgrade: &mut Option<OnUpgrade>,
+        upgrade: &mut Option<(OnUpgrade, Owner)>,
     ) -> Response<Body> {
         let (mut head, mut body) = response.into_parts();
         let error = match head.status.as_u16() {
@@ -137,9 +138,7 @@ impl Exchange {
         let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause: is_grpc, overdue_since: None };
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
-            Some((client, instance)) => {
-                tokio::spawn(exchange.tunnel(client, instance));
-            }
+            Some(((client, owner), instance)) => owner.spawn(|owner| exchange.tunnel(client, instance, owner)),
             None if body.is_complete() => {}
             None => {
                 let has_events = |kind: &HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
@@ -151,13 +150,13 @@ impl Exchange {
         Response::from_parts(head, body)
     }
 
-    async fn tunnel(mut self, client: OnUpgrade, instance: OnUpgrade) {
+    async fn tunnel(mut self, client: OnUpgrade, instance: OnUpgrade, owner: Owner) {
         let Ok((client, instance)) = tokio::try_join!(client, instance) else { return };
         let Ok(parts) = instance.downcast::<TokioIo<super::Stream>>() else { return };
         let mut stream = parts.io.into_inner();
         stream.ignores_write_errors = false;
-        let outcome =
-            relay(TokioIo::new(client), super::connection::Socket::new(stream, parts.read_buf), self.idle.take()).await;
+        let instance = super::connection::Socket::new(stream, parts.read_buf, &owner);
+        let outcome = relay(TokioIo::new(client), instance, self.idle.take(), &owner).await;
         self.lease.report(|_| outcome);
     }
 }

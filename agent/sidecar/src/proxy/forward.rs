@@ -1,6 +1,7 @@
 //! Sends one HTTP request to an instance, and to others if that fails.
 
 use super::body::{Body, BodyError, Source};
+use super::connections::{Owner, Undelivered};
 use super::endpoint::ConnectError;
 use super::exchange::{Exchange, Upload, UploadWait};
 use super::idle::IdleTimer;
@@ -125,15 +126,17 @@ pub(super) async fn forward(
     router: &dyn Router,
     request: Request<Incoming>,
     client: Option<IpAddr>,
+    owner: &Owner,
 ) -> (Response<Body>, bool) {
+    let undelivered = Undelivered::new(owner, true);
     let (mut head, body) = request.into_parts();
     let is_grpc = headers::is_grpc(head.version, &head.headers);
     if let Some(reason) = headers::ambiguity(&head) {
         return (error_response(Rejection::new(StatusCode::BAD_REQUEST, reason), is_grpc), body.is_end_stream());
     }
-    let is_short = body.size_hint().exact().is_some_and(|length| length <= super::body::BUFFER_MAX);
-    let expectation = head.headers.remove(header::EXPECT).filter(|_| head.version == Version::HTTP_11 && !is_short);
-    let upgrade = headers::prepare_request(&mut head, router.service());
+    let expectation =
+        head.headers.remove(header::EXPECT).filter(|_| head.version == Version::HTTP_11 && !body.is_end_stream());
+    let upgrade = headers::prepare_request(&mut head, router.service()).map(|upgrade| (upgrade, owner.clone()));
     let Plan { mut upstream, mut fallbacks, forwarding } = match router.route(&mut head) {
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
@@ -148,7 +151,7 @@ pub(super) async fn forward(
         headers::add_forwarded_for(&mut head.headers, client);
     }
     let body = match forwarding.retries {
-        // The instance decides whether a large upload begins. Otherwise hyper sends the client its `100 Continue`.
+        // The instance decides whether the upload begins. Otherwise hyper sends the client its `100 Continue`.
         _ if expectation.is_some() && head.version == Version::HTTP_11 => {
             head.headers.extend(expectation.map(|value| (header::EXPECT, value)));
             Ok(Body::streamed(body))
@@ -159,7 +162,8 @@ pub(super) async fn forward(
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
         _ if head.method == Method::CONNECT => Err(ForwardError::Tunnel),
-        Ok(body) => {
+        Ok(mut body) => {
+            body.undelivered = Some(undelivered);
             balance(upstream, &mut fallbacks, forwarding, Box::new(Request::from_parts(head, body)), upgrade).await
         }
         Err(error) => Err(ForwardError::RequestBody(error)),
@@ -183,6 +187,7 @@ pub(super) async fn forward(
         changes.apply(response.headers_mut());
     }
     upstream.count(|counters| counters.record_response(response.status()));
+    response.body_mut().undelivered = Some(Undelivered::new(owner, true));
     let was_received = is_complete || response.extensions().get::<CompleteUpload>().is_some();
     (response, was_received)
 }
@@ -193,7 +198,7 @@ async fn balance(
     fallbacks: &mut Fallbacks,
     forwarding: &ForwardingPolicy,
     mut request: Box<Request<Body>>,
-    mut upgrade: Option<OnUpgrade>,
+    mut upgrade: Option<(OnUpgrade, Owner)>,
 ) -> Result<Response<Body>, ForwardError> {
     let mut lease = upstream.pick()?;
     let mut tried = Vec::new();
@@ -270,7 +275,7 @@ fn copy_of(request: &Request<Body>) -> Option<Box<Request<Body>>> {
 async fn attempt(
     mut lease: Lease,
     mut request: Box<Request<Body>>,
-    upgrade: &mut Option<OnUpgrade>,
+    upgrade: &mut Option<(OnUpgrade, Owner)>,
     limit: TimeLimit,
 ) -> Attempt {
     // Queries may hold secrets.

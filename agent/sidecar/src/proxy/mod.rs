@@ -2,12 +2,13 @@
 
 mod body;
 mod connection;
-mod delivery;
+mod connections;
 mod endpoint;
 mod exchange;
 mod forward;
 mod headers;
 mod idle;
+mod link;
 mod relay;
 mod router;
 mod stream;
@@ -18,13 +19,12 @@ mod threads;
 mod tls;
 
 pub(crate) use connection::serve as serve_http;
-pub(crate) use delivery::has_undelivered_data;
-pub(crate) use endpoint::Endpoint;
+pub(crate) use connections::{Connections, Owner};
+pub(crate) use endpoint::{Connector, Endpoint};
 pub(crate) use exchange::UploadWait;
 pub(crate) use router::{ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router};
 pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;
-pub(crate) use threads::Workers;
 pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 
 use crate::error::Error;
@@ -40,12 +40,15 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_runtime::net::listener::next_client;
+use lictor_runtime::os::clock;
 use router::DirectRouter;
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use threads::Workers;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
@@ -75,7 +78,7 @@ pub(crate) struct Proxy {
     listeners: Vec<Arc<TcpListener>>,
     metrics: Option<Arc<TcpListener>>,
     pub(crate) runtime: Handle,
-    pub(crate) workers: Arc<Workers>,
+    pub(crate) connections: Arc<Connections>,
     /// Dropping it stops the runtime.
     _stop: oneshot::Sender<()>,
 }
@@ -85,12 +88,12 @@ impl Proxy {
     pub(crate) fn bind(settings: &Settings, options: Options) -> Result<Self, Error> {
         let failed = || Error::system("start the proxy's threads");
         let (runtime, stop) = threads::start().map_err(failed())?;
-        let workers = Workers::start(settings.threads).map_err(failed())?;
+        let connections = Connections::new(Workers::start(settings.threads).map_err(failed())?);
         let mut upstreams = Vec::new();
         let mut listeners = Vec::new();
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
-            let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings)));
+            let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings), Arc::clone(&connections)));
             upstreams.push(Arc::new(DirectRouter(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
@@ -103,7 +106,7 @@ impl Proxy {
             listeners,
             metrics,
             runtime,
-            workers,
+            connections,
             _stop: stop,
         })
     }
@@ -131,14 +134,9 @@ impl Proxy {
     pub(crate) fn start(&self) {
         let runtime = &self.runtime;
         for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
-            runtime.spawn(serve_upstream(
-                Arc::clone(listener),
-                Arc::clone(upstream),
-                Arc::clone(&self.workers),
-                BUFFERED_MAX,
-            ));
+            runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream), &self.connections, BUFFERED_MAX));
         }
-        runtime.spawn(close_idle_connections(Arc::clone(&self.registry)));
+        runtime.spawn(sweep(Arc::clone(&self.registry), Arc::clone(&self.connections)));
         if let Some(listener) = &self.metrics {
             runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry)));
         }
@@ -161,31 +159,37 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn serve_upstream(
+fn serve_upstream(
     listener: Arc<TcpListener>,
     direct: Arc<DirectRouter>,
-    workers: Arc<Workers>,
+    connections: &Arc<Connections>,
     buffered_max: usize,
-) {
+) -> impl Future<Output = ()> + use<> {
     let buffers = Arc::new(Semaphore::new(buffered_max));
-    let Some(preferred) = direct.0.first() else { return };
-    loop {
-        let (client, _) = next_client(|| listener.accept()).await;
+    connections.accept(listener, move |connections, client, _| {
+        let Some(preferred) = direct.0.first() else { return };
         preferred.count(|counters| counters.connections += 1);
         if preferred.spec.protocol == Protocol::Http {
-            workers.spawn(client, |client| {
-                connection::serve(Stream::plain(client), Arc::<DirectRouter>::clone(&direct), Arc::clone(&buffers))
-            });
+            let router = Arc::clone(&direct);
+            let buffers = Arc::clone(&buffers);
+            connections.spawn(client, |client, owner| connection::serve(Stream::plain(client), router, buffers, owner));
         } else if let Some((target, fallbacks)) = failover::choose(direct.0.iter()) {
-            workers.spawn(client, |client| tcp::serve(Stream::plain(client), target, fallbacks));
+            connections.spawn(client, |client, owner| tcp::serve(Stream::plain(client), target, fallbacks, owner));
         }
-    }
+    })
 }
 
-async fn close_idle_connections(registry: Arc<Registry>) {
+/// Closes the connections that are idle, or whose peer is gone.
+async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
-        registry.load().iter().flat_map(|upstream| upstream.endpoints()).for_each(|endpoint| endpoint.close_idle());
+        let upstreams = registry.load();
+        upstreams.iter().flat_map(|upstream| upstream.endpoints()).for_each(|endpoint| endpoint.close_idle());
+        let now = clock::now();
+        let mut overdue = HashMap::new();
+        connections.links.sweep(|instance| {
+            *overdue.entry(Arc::as_ptr(instance)).or_insert_with(|| instance.is_overdue(&upstreams, now))
+        });
     }
 }
 

@@ -1,5 +1,6 @@
 //! Copies bytes between two streams. Unlike `tokio::io::copy_bidirectional`, it keeps no buffers while it is idle.
 
+use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use crate::balancer::Outcome;
 use lictor_runtime::os::clock;
@@ -17,15 +18,18 @@ pub(super) async fn relay(
     mut client: impl AsyncRead + AsyncWrite + Unpin,
     mut instance: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
+    owner: &Owner,
 ) -> Outcome {
     let mut forward = Direction::default();
     let mut backward = Direction::default();
     let started = clock::now();
     let mut outcome = None;
+    let mut undelivered = Undelivered::new(owner, false);
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
         let client_failed = matches!(forward.poll(context, &mut client, &mut instance), Poll::Ready(Err(_)));
         let instance_failed = matches!(backward.poll(context, &mut instance, &mut client), Poll::Ready(Err(_)));
+        undelivered.set(forward.is_blocked() || backward.is_blocked());
         let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
         if client_failed || forward.source_ended {
             outcome.get_or_insert(if is_unanswered { Outcome::Inconclusive } else { Outcome::Finished });
@@ -66,6 +70,10 @@ struct Direction {
 }
 
 impl Direction {
+    const fn is_blocked(&self) -> bool {
+        !self.destination_closed && (!self.unsent.is_empty() || self.needs_flush || self.source_ended)
+    }
+
     fn poll(
         &mut self,
         context: &mut Context<'_>,

@@ -1,10 +1,13 @@
 //! A connection with or without TLS.
 
-use super::delivery::Undelivered;
+use super::connections::Connections;
+use super::endpoint::Endpoint;
+use super::link::Link;
 use std::io::{self, ErrorKind, IoSlice};
 use std::mem::MaybeUninit;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
@@ -19,8 +22,8 @@ pub(crate) struct Stream {
     pub(super) ignores_write_errors: bool,
     /// The system reports a reset or a timeout only once, and a write has seen it.
     was_reset: bool,
-    /// Set while a write waits for the peer to read.
-    blocked: Option<Undelivered>,
+    /// `None` for a connection of the program.
+    link: Option<Arc<Link>>,
 }
 
 enum Transport {
@@ -31,7 +34,7 @@ enum Transport {
 
 impl Stream {
     const fn new(transport: Transport) -> Self {
-        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false, blocked: None }
+        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false, link: None }
     }
 
     pub(crate) const fn plain(stream: TcpStream) -> Self {
@@ -40,6 +43,22 @@ impl Stream {
 
     pub(crate) fn tls(stream: impl Into<TlsStream<TcpStream>>) -> Self {
         Self::new(Transport::Tls(Box::new(stream.into())))
+    }
+
+    /// Has the connection end if its peer vanishes, or if this instance stays out of the list for too long.
+    pub(crate) fn watched(self, connections: &Connections, instance: Weak<Endpoint>) -> Self {
+        Self { link: Some(connections.links.add(instance)), ..self }
+    }
+
+    /// Fails an operation that would wait, if the connection must end.
+    fn checked<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {
+        let Some(link) = self.link.as_ref().filter(|_| result.is_pending()) else { return result };
+        if let Err(error) = link.check(self.socket(), context) {
+            self.was_reset = true;
+            self.set_reset_on_close(true);
+            return Poll::Ready(Err(error));
+        }
+        Poll::Pending
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
@@ -65,12 +84,12 @@ impl Stream {
         }
     }
 
-    fn written<T>(&mut self, result: Poll<io::Result<T>>, all: impl FnOnce() -> T) -> Poll<io::Result<T>> {
-        self.blocked = result.is_pending().then(Undelivered::new);
+    fn written<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>, all: T) -> Poll<io::Result<T>> {
+        let result = self.checked(result, context);
         let Poll::Ready(Err(error)) = &result else { return result };
         self.was_reset |= error.kind() != ErrorKind::BrokenPipe;
         let is_closed = matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
-        if is_closed && self.ignores_write_errors { Poll::Ready(Ok(all())) } else { result }
+        if is_closed && self.ignores_write_errors { Poll::Ready(Ok(all)) } else { result }
     }
 }
 
@@ -81,14 +100,19 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        std::task::ready!(match &mut self.transport {
+        let result = match &mut self.transport {
             Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Transport::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
                 // Many peers close without `close_notify`. The program's own connection could not show the difference.
                 Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 result => result,
             },
-        })?;
+        };
+        if result.is_pending() && self.was_reset {
+            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+        }
+        ready!(self.checked(result, context))?;
+        self.link.iter().for_each(|link| link.note_read());
         Poll::Ready(if self.was_reset && buffer.filled().len() == before {
             Err(ErrorKind::ConnectionReset.into())
         } else {
@@ -100,7 +124,8 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let result = self.writer().poll_write(context, bytes);
-        self.written(result, || bytes.len())
+        self.link.iter().for_each(|link| link.note_write());
+        self.written(result, context, bytes.len())
     }
 
     fn poll_write_vectored(
@@ -116,7 +141,8 @@ impl AsyncWrite for Stream {
             return self.poll_write(context, joined.filled());
         }
         let result = self.writer().poll_write_vectored(context, slices);
-        self.written(result, || length)
+        self.link.iter().for_each(|link| link.note_write());
+        self.written(result, context, length)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -127,13 +153,17 @@ impl AsyncWrite for Stream {
         // A plain socket has nothing to flush, even while a write waits.
         let Transport::Tls(stream) = &mut self.transport else { return Poll::Ready(Ok(())) };
         let result = Pin::new(&mut **stream).poll_flush(context);
-        self.written(result, || ())
+        self.written(result, context, ())
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // If the sidecar exits before TLS has written its buffer, the end must not look orderly.
+        ready!(self.as_mut().poll_flush(context))?;
+        if self.was_reset {
+            return Poll::Ready(Err(ErrorKind::NotConnected.into()));
+        }
         self.set_reset_on_close(false);
         let result = self.writer().poll_shutdown(context);
-        self.blocked = result.is_pending().then(Undelivered::new);
-        result
+        self.checked(result, context)
     }
 }

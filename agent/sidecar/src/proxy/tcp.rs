@@ -1,6 +1,6 @@
 //! Balances TCP connections.
 
-use super::delivery::Undelivered;
+use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use super::relay::relay;
 use super::stream::Stream;
@@ -10,15 +10,15 @@ use crate::upstream::{Delivery, Lease, Upstream};
 use std::sync::Arc;
 
 /// Without an instance, the connection is closed.
-pub(crate) async fn serve(mut client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks) {
+pub(crate) async fn serve(mut client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks, owner: Owner) {
     // The client may write, close and exit before the instance has accepted.
-    let connecting = Undelivered::new();
+    let connecting = Undelivered::new(&owner, true);
     // Boxed, so that an established connection does not keep the memory for connecting.
     if let Some((mut instance, mut lease)) = Box::pin(connect(upstream, fallbacks)).await {
         drop(connecting);
         client.set_reset_on_close(true);
         instance.set_reset_on_close(true);
-        let outcome = relay(client, instance, IdleTimer::new(lease.options().idle_timeout)).await;
+        let outcome = relay(client, instance, IdleTimer::new(lease.options().idle_timeout), &owner).await;
         lease.report(|_| outcome);
     }
 }

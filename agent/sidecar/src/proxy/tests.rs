@@ -1,5 +1,6 @@
 //! The proxy on loopback, between raw or hyper clients and scripted instances.
 
+mod endings;
 mod faults;
 
 use super::*;
@@ -77,7 +78,7 @@ fn upstream_with(
     instances: &[SocketAddr],
 ) -> Arc<Upstream> {
     let spec = UpstreamSpec::new("api".to_owned(), listen, protocol);
-    let upstream = Arc::new(Upstream::new(spec, options));
+    let upstream = Arc::new(Upstream::new(spec, options, Arc::default()));
     let instances = instances.iter().enumerate().map(|(position, address)| Instance {
         address: Address { host: address.ip().to_string(), port: address.port() },
         weight: 1,
@@ -96,7 +97,7 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     tokio::spawn(serve_upstream(
         Arc::new(listener),
         Arc::new(DirectRouter(vec![Arc::clone(&upstream)])),
-        Arc::default(),
+        &Arc::default(),
         0,
     ));
     (listen, upstream)
@@ -186,7 +187,7 @@ async fn a_503_of_the_last_instance_is_repeated_at_the_failover_target_if_it_can
         let (remote, requests) = scripted(&[OK]);
         let (listener, listen) = loopback();
         let targets = [local, remote].map(|instance| upstream(Protocol::Http, listen, &[instance]));
-        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(DirectRouter(targets.into())), Arc::default(), 0));
+        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(DirectRouter(targets.into())), &Arc::default(), 0));
         let response = exchange(&mut TcpStream::connect(listen).await.unwrap(), request).await;
         assert_eq!((&response[9..12], requests.lock().unwrap().len()), (status, repeats), "{request}");
     }

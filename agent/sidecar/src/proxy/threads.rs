@@ -3,7 +3,6 @@
 
 use std::io;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
@@ -21,36 +20,26 @@ pub(super) fn start() -> io::Result<(Handle, oneshot::Sender<()>)> {
 
 /// The threads that share the connections with the one that accepts them.
 #[derive(Default)]
-pub(crate) struct Workers {
+pub(super) struct Workers {
     threads: Vec<(Handle, oneshot::Sender<()>)>,
     connections: AtomicUsize,
 }
 
 impl Workers {
     /// `count` includes the accepting thread.
-    pub(super) fn start(count: NonZeroUsize) -> io::Result<Arc<Self>> {
+    pub(super) fn start(count: NonZeroUsize) -> io::Result<Self> {
         let threads = (1..count.get()).map(|_| start()).collect::<io::Result<_>>()?;
-        Ok(Arc::new(Self { threads, ..Self::default() }))
+        Ok(Self { threads, ..Self::default() })
     }
 
-    pub(super) fn runtimes(&self) -> impl Iterator<Item = &Handle> {
-        self.threads.iter().map(|(runtime, _)| runtime)
-    }
-
-    /// Serves a connection on the next thread in turn.
-    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(
-        &self,
-        socket: TcpStream,
-        serve: impl FnOnce(TcpStream) -> F,
-    ) {
+    /// Moves a connection to the next thread in turn, where the tasks of `spawn` then run.
+    pub(super) fn enter(&self, socket: TcpStream, spawn: impl FnOnce(TcpStream)) {
         let turn = self.connections.fetch_add(1, Relaxed) % (self.threads.len() + 1);
         let context = self.threads.get(turn).map(|(runtime, _)| runtime.enter());
         // A socket is registered with one runtime, so moving it means registering it again.
         let socket = if context.is_some() { socket.into_std().and_then(TcpStream::from_std) } else { Ok(socket) };
         match socket {
-            Ok(socket) => {
-                tokio::spawn(serve(socket));
-            }
+            Ok(socket) => spawn(socket),
             Err(error) => tracing::warn!("cannot move a connection to its thread: {error}"),
         }
     }

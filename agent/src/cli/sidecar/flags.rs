@@ -85,7 +85,7 @@ pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
 }
 
 /// The flags that `connect proxy` has too.
-pub(crate) fn proxy_flags() -> [Arg; 8] {
+pub(crate) fn proxy_flags() -> [Arg; 9] {
     [
         texts("connect-timeout", "[UPSTREAM=]DURATION", "Time limit for a connection to an instance [default: 2s]"),
         texts(
@@ -94,6 +94,11 @@ pub(crate) fn proxy_flags() -> [Arg; 8] {
             "Time limit for the header of a response; 0 for none [default: 60s]",
         ),
         texts("idle-timeout", "[UPSTREAM=]DURATION", "Time limit for a request, stream or connection without data"),
+        texts(
+            "removal-timeout",
+            "[UPSTREAM=]DURATION",
+            "Time limit for connections to an instance that has left the list",
+        ),
         texts("ping-interval", "[UPSTREAM=]DURATION", "Silence after which an HTTP/2 instance is pinged [default: 6m]"),
         switch("access-log", "Log each request and connection with its instance"),
         switch("forwarded-for", "Add the client's address to X-Forwarded-For"),
@@ -184,6 +189,7 @@ impl Flags<'_> {
             ("connect-timeout", Timer::Connect),
             ("response-timeout", Timer::Response),
             ("idle-timeout", Timer::Idle),
+            ("removal-timeout", Timer::Removal),
             ("ping-interval", Timer::Ping),
         ] {
             for text in self.many(flag).iter().filter(|text| !text.is_empty()) {

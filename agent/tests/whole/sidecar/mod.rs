@@ -1,5 +1,6 @@
 //! `lictor sidecar`.
 
+mod endings;
 mod mesh;
 mod servers;
 mod supervision;

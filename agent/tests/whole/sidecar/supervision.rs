@@ -312,3 +312,52 @@ async fn data_that_is_not_read_within_the_grace_period_is_reported_and_does_not_
     let (mut connection, _) = collector.accept().await.unwrap();
     assert!(tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.is_err());
 }
+
+#[tokio::test]
+async fn a_program_that_waits_for_an_upstream_is_neither_deregistered_nor_done() {
+    let setup = Setup::new().await;
+    let flags = format!("-name=web -id=web -upstream-bind={} -upstream=db:9000 -wait-for=db", setup.cluster.ip(9));
+    let checks = async || {
+        let checks = setup.cluster.json(&setup.agent, "/v1/agent/checks").await;
+        Vec::from_iter(
+            checks.as_object().unwrap().iter().map(|(id, check)| format!("{id} {}", check["Status"].as_str().unwrap())),
+        )
+    };
+    // The heartbeat is the check that deregisters.
+    let waits = async || (checks().await == ["sidecar-start:web critical", "sidecar:web passing"]).then_some(());
+    let mut stopped = setup.sidecar(&flags, &["true"]);
+    until("the wait", &waits).await;
+    stopped.signal(SIGTERM);
+    assert_eq!(stopped.exit_code().await, 143);
+
+    let _sidecar = setup.sidecar(&flags, &["sh", "-c", ECHO]);
+    until("the wait", &waits).await;
+    setup.cluster.put(&setup.agent, "/v1/agent/service/maintenance/web?enable=true", String::new()).await.unwrap();
+    let db = r#"{"Name": "db", "Port": 1}"#.to_owned();
+    setup.cluster.put(&setup.agent, "/v1/agent/service/register", db).await.unwrap();
+    until("the start", async || {
+        (checks().await == ["_service_maintenance:web critical", "sidecar:web passing"]).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn only_the_program_tells_the_service_manager_that_it_is_ready() {
+    let cluster = Cluster::new();
+    let path = cluster.dir.join("notify");
+    let manager = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    let server = cluster.agent(1, "dev", &["-dev"]);
+    cluster.up(&server).await;
+    let program = "sh -c 'echo $$ $WATCHDOG_PID $NOTIFY_SOCKET; cat'";
+    let agent = format!("-join={} -bind={ip} -client={ip} -node=own", server.ip, ip = cluster.ip(2));
+    let start = format!("WATCHDOG_PID=$$ exec {LICTOR} sidecar -name=web {agent} -- {program}");
+    let mut command = Command::new("sh");
+    command.args(["-c", &start]).env("NOTIFY_SOCKET", &path);
+    let sidecar = Sidecar::spawn(&cluster, command);
+    sidecar.prints("notify").await;
+    until("its registration", async || (states(&cluster, &server, "", "web").await == ["passing"]).then_some(())).await;
+    let output = sidecar.stdout();
+    assert!(matches!(Vec::from_iter(output.split(' '))[..], [own, watched, _] if own == watched), "{output}");
+    assert!(manager.recv(&mut [0; 100]).is_err());
+}

@@ -11,7 +11,12 @@ const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\
 async fn connect_with(options: UpstreamOptions, protocol: Protocol, instance: SocketAddr) -> TcpStream {
     let (listener, listen) = loopback();
     let direct = Arc::new(DirectRouter(vec![upstream_with(options, protocol, listen, &[instance])]));
-    tokio::spawn(serve_upstream(Arc::new(listener), direct, Workers::start(2.try_into().unwrap()).unwrap(), 1));
+    tokio::spawn(serve_upstream(
+        Arc::new(listener),
+        direct,
+        &Connections::new(Workers::start(2.try_into().unwrap()).unwrap()),
+        1,
+    ));
     TcpStream::connect(listen).await.unwrap()
 }
 
@@ -212,7 +217,7 @@ async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
         tokio::spawn(serve_upstream(
             Arc::new(listener),
             Arc::new(DirectRouter(vec![Arc::clone(&upstream)])),
-            Arc::default(),
+            &Arc::default(),
             0,
         ));
         upstream.pick().unwrap().report(Outcome::Success);

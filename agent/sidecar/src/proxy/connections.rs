@@ -1,0 +1,196 @@
+//! Owns the proxy's connections, from their acceptance until their last byte is delivered.
+//!
+//! Each connection of a client runs as a task with an [`Owner`], and whatever holds its data has an [`Undelivered`].
+//! [`Connections::close`] waits for all of these.
+
+use super::link::Links;
+use super::threads::Workers;
+use lictor_runtime::net::listener::next_client;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+/// A runtime polls its sockets before its timers. So after any delay, it knows of all that the program has written.
+pub(super) const SETTLE_TIME: Duration = Duration::from_millis(10);
+/// In so many steps a connection waits for further data before it is closed.
+const LINGER_STEPS: u32 = 10;
+
+/// `Some` once the proxy closes, with the time for which a connection may stay open without undelivered data.
+type Closing = Option<Duration>;
+
+#[derive(Default)]
+pub(crate) struct Connections {
+    workers: Workers,
+    /// Each receiver is a reason to wait.
+    closing: watch::Sender<Closing>,
+    pub(super) links: Links,
+}
+
+async fn closing(receiver: &mut watch::Receiver<Closing>) -> Duration {
+    let linger = receiver.wait_for(Option::is_some).await.ok().and_then(|linger| *linger);
+    // Boxed, so that a connection does not keep the memory for it.
+    Box::pin(sleep(SETTLE_TIME)).await;
+    linger.unwrap_or_default()
+}
+
+impl Connections {
+    pub(super) fn new(workers: Workers) -> Arc<Self> {
+        Arc::new(Self { workers, ..Self::default() })
+    }
+
+    /// Passes the clients of a listener to `accepted`, until the proxy has closed.
+    pub(crate) fn accept<F: FnMut(&Self, TcpStream, SocketAddr)>(
+        self: &Arc<Self>,
+        listener: Arc<TcpListener>,
+        mut accepted: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let connections = Arc::clone(self);
+        let mut receiver = self.closing.subscribe();
+        async move {
+            let mut clients = pin!(async {
+                loop {
+                    let (socket, address) = next_client(|| listener.accept()).await;
+                    accepted(&connections, socket, address);
+                }
+            });
+            // The backlog comes first: its clients may have written, and exited.
+            let linger = tokio::select! {
+                biased;
+                () = &mut clients => return,
+                linger = closing(&mut receiver) => linger,
+            };
+            drop(receiver);
+            // Requests in progress may need further connections.
+            let _elapsed = timeout(linger, clients).await;
+        }
+    }
+
+    /// Serves the connection of a client on one of the proxy's threads.
+    pub(crate) fn spawn<F: Future<Output = ()> + Send>(
+        &self,
+        socket: TcpStream,
+        serve: impl FnOnce(TcpStream, Owner) -> F + Send + 'static,
+    ) {
+        let owner = Owner::new(self.closing.subscribe());
+        self.workers.enter(socket, |socket| owner.run(|owner| serve(socket, owner)));
+    }
+
+    /// Returns once all connections have ended. One ends by itself, or after `linger` without undelivered data. Until then it also
+    /// reads what its peer sends, which would otherwise make the kernel discard the rest.
+    pub(crate) async fn close(&self, linger: Duration) {
+        self.closing.send_replace(Some(linger));
+        self.closing.closed().await;
+    }
+}
+
+/// A handle to one connection of a client.
+#[derive(Clone)]
+pub(crate) struct Owner(Arc<State>);
+
+struct State {
+    closing: watch::Receiver<Closing>,
+    is_closing: AtomicBool,
+    undelivered: AtomicUsize,
+    /// Whether the connection's task waits for `delivered`. Most never do, and so notify no one.
+    is_awaited: AtomicBool,
+    delivered: Notify,
+}
+
+impl Owner {
+    fn new(closing: watch::Receiver<Closing>) -> Self {
+        let [is_closing, is_awaited] = [false; 2].map(AtomicBool::new);
+        Self(Arc::new(State { closing, is_closing, undelivered: 0.into(), is_awaited, delivered: Notify::new() }))
+    }
+
+    /// Serves a connection that continues this one, such as a tunnel.
+    pub(super) fn spawn<F: Future<Output = ()> + Send>(&self, serve: impl FnOnce(Self) -> F + Send + 'static) {
+        Self::new(self.0.closing.clone()).run(serve);
+    }
+
+    fn run<F: Future<Output = ()> + Send>(self, serve: impl FnOnce(Self) -> F + Send + 'static) {
+        tokio::spawn(async move {
+            let mut receiver = self.0.closing.clone();
+            let mut served = pin!(serve(self.clone()));
+            let linger = tokio::select! {
+                biased;
+                () = &mut served => return,
+                linger = closing(&mut receiver) => linger,
+            };
+            self.0.is_closing.store(true, Relaxed);
+            tokio::select! {
+                biased;
+                () = served => {}
+                () = Box::pin(self.quiet(linger)) => {}
+            }
+        });
+    }
+
+    /// The connection's task is polled when this becomes true.
+    pub(super) fn is_closing(&self) -> bool {
+        self.0.is_closing.load(Relaxed)
+    }
+
+    /// Waits until there is no undelivered data. Returns whether there was any.
+    pub(super) async fn delivered(&self) -> bool {
+        self.0.is_awaited.store(true, Relaxed);
+        let mut has_waited = false;
+        loop {
+            let delivered = self.0.delivered.notified();
+            if self.0.undelivered.load(Relaxed) == 0 {
+                return has_waited;
+            }
+            has_waited = true;
+            delivered.await;
+        }
+    }
+
+    /// Data that passes without waiting does not count, or any busy stream would delay the exit.
+    async fn quiet(&self, linger: Duration) {
+        let mut steps = 0;
+        while steps < LINGER_STEPS {
+            sleep(linger / LINGER_STEPS).await;
+            steps = if self.delivered().await { 0 } else { steps + 1 };
+        }
+    }
+}
+
+/// While it is set, its connection has data that would be lost if the sidecar exited. It stays on that connection's thread.
+pub(super) struct Undelivered {
+    owner: Owner,
+    is_set: bool,
+}
+
+impl Undelivered {
+    pub(super) fn new(owner: &Owner, is_set: bool) -> Self {
+        let mut undelivered = Self { owner: owner.clone(), is_set: false };
+        undelivered.set(is_set);
+        undelivered
+    }
+
+    pub(super) const fn owner(&self) -> &Owner {
+        &self.owner
+    }
+
+    pub(super) fn set(&mut self, is_set: bool) {
+        let state = &self.owner.0;
+        match (std::mem::replace(&mut self.is_set, is_set), is_set) {
+            (false, true) => _ = state.undelivered.fetch_add(1, Relaxed),
+            (true, false) if state.undelivered.fetch_sub(1, Relaxed) == 1 && state.is_awaited.load(Relaxed) => {
+                state.delivered.notify_waiters();
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Drop for Undelivered {
+    fn drop(&mut self) {
+        self.set(false);
+    }
+}
