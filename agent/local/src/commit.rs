@@ -2,6 +2,7 @@
 
 use super::alias::target_of;
 use super::change::{Change, Refused};
+use super::contact::LastContact;
 use super::effect::Effect;
 use super::maintenance;
 use super::spec::ServiceSpec;
@@ -181,8 +182,8 @@ impl Local {
             self.schedule_reaping(now);
         }
         let from_file = origin == Origin::File;
-        let contact = previous.and_then(|old| old.contact);
-        let entry = LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file, critical_since, flaps, contact };
+        let last_contact = previous.filter(|_| same_spec).map(|old| old.last_contact).unwrap_or_default();
+        let entry = LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file, critical_since, flaps, last_contact };
         self.insert_check(key.clone(), entry);
         self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
@@ -191,6 +192,7 @@ impl Local {
         }
         // Registering an unchanged check again must not make it run more often than its interval.
         if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
+            self.contacts.stale.insert(service);
             effects.extend(self.scheduler.begin_for(service_name, now, &key, spec, None).map(Effect::Stop));
             self.scheduler.start_from(&key, status);
         }
@@ -211,7 +213,7 @@ impl Local {
             critical_since: Some(now),
             row,
             flaps: Flaps::default(),
-            contact: None,
+            last_contact: LastContact::default(),
         };
         self.insert_check(entry.row.id.folded(), entry);
         true

@@ -1,7 +1,7 @@
-//! Finds out whether a failing instance responds, is silent or is closed, and records that in its failing checks.
+//! Finds out whether a failing instance with a minimum responds, is silent or is closed, and records that in its failing checks.
 //!
 //! The evidence comes from the checks that connect to the instance's own port. Without such a check, the agent tests the port
-//! itself. Programs may log such connections, so that happens only for services with a minimum.
+//! itself.
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
@@ -27,11 +27,29 @@ pub(super) struct Contacts {
     pub(super) stale: BTreeSet<Key>,
 }
 
-#[derive(Debug)]
+/// What the last runs of a check or a port test have found.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastContact {
+    pub(super) contact: Option<Contact>,
+    was_silent: bool,
+}
+
+impl LastContact {
+    /// Returns whether it has changed. A single timeout changes nothing, since each change is written, and moves traffic.
+    fn update(&mut self, contact: Contact) -> bool {
+        let was_silent = std::mem::replace(&mut self.was_silent, contact == Contact::Silent);
+        let is_single_timeout = self.was_silent && !was_silent && self.contact == Some(Contact::Responds);
+        !is_single_timeout && self.contact.replace(contact) != Some(contact)
+    }
+}
+
+#[derive(Debug, Default)]
 struct PortTest {
     endpoint: (String, u16),
-    contact: Contact,
-    /// Whether the instance has passed while the test failed, as one does that serves UDP.
+    last: LastContact,
+    /// Whether its last run has failed while the instance was passing.
+    is_contradicted: bool,
+    /// Whether the instance has passed again after that, as one does that serves UDP.
     is_misleading: bool,
 }
 
@@ -56,16 +74,16 @@ impl Local {
 
     /// Takes what a run of a check or a port test has found.
     pub(super) fn note_contact(&mut self, key: &str, contact: Contact) {
-        if let Some(check) = self.checks.get_mut(key).filter(|check| check.contact != Some(contact)) {
-            check.contact = Some(contact);
-            self.contacts.stale.insert(check.row.service_id.folded());
-        } else if let Some(service) = key.strip_prefix(TEST_PREFIX)
-            && let Some(test) = self.contacts.tests.get_mut(service).filter(|test| test.contact != contact)
-        {
-            test.contact = contact;
-            test.is_misleading &= contact != Contact::Responds;
-            self.contacts.stale.insert(service.into());
+        if let Some(check) = self.checks.get_mut(key) {
+            self.contacts.stale.extend(check.last_contact.update(contact).then(|| check.row.service_id.folded()));
+            return;
         }
+        let Some(service) = key.strip_prefix(TEST_PREFIX).map(Key::from) else { return };
+        let is_failing = self.is_failing(&service);
+        let Some(test) = self.contacts.tests.get_mut(&service) else { return };
+        test.is_contradicted = contact != Contact::Responds && !is_failing;
+        test.is_misleading &= contact != Contact::Responds;
+        self.contacts.stale.extend(test.last.update(contact).then_some(service));
     }
 
     /// Compares a new result of a check with the last port test.
@@ -74,8 +92,13 @@ impl Local {
         if let Some(service) = service.filter(|service| !self.is_failing(service))
             && let Some(test) = self.contacts.tests.get_mut(&service)
         {
-            test.is_misleading = test.contact < Contact::Unknown;
+            test.is_misleading |= test.is_contradicted;
         }
+    }
+
+    /// A proxy has come, changed or gone, so the port of an instance may be another.
+    pub(super) fn review_port_tests(&mut self) {
+        self.contacts.stale.extend(self.contacts.tests.keys().cloned());
     }
 
     pub(super) fn update_contacts(&mut self, now: Instant, effects: &mut Vec<Effect>) {
@@ -85,9 +108,8 @@ impl Local {
             let found = self.find_contact(now, service, instance.as_deref(), effects);
             let changed = self.checks_of(service).filter_map(|key| {
                 let check = self.checks.get(key)?;
-                // Without a minimum nothing ranks the instance. One that is set later must not retain a closed port.
-                let own = self.contact_of(key).filter(|contact| instance.is_some() || *contact == Contact::Closed);
-                let contact = found.or(own).filter(|_| check.is_failing());
+                let contact =
+                    found.or_else(|| self.contact_of(key)).filter(|_| instance.is_some() && check.is_failing());
                 (contact != check.row.typed_contact()).then(|| (Arc::clone(key), contact))
             });
             for (key, contact) in Vec::from_iter(changed) {
@@ -106,7 +128,7 @@ impl Local {
 
     /// A flapping check has had a response lately, and its timeouts must not cause writes.
     fn contact_of(&self, check: &Key) -> Option<Contact> {
-        let contact = self.checks.get(check)?.contact?;
+        let contact = self.checks.get(check)?.last_contact.contact?;
         Some(if contact == Contact::Silent && self.flapping.contains(check) { Contact::Responds } else { contact })
     }
 
@@ -167,16 +189,15 @@ impl Local {
         }
         let is_failing = self.is_failing(&service);
         let key = test_key(&service);
-        let new = PortTest { endpoint, contact: Contact::Unknown, is_misleading: false };
-        let PortTest { endpoint: (host, port), contact, is_misleading } =
-            self.contacts.tests.entry(service).or_insert(new);
-        if !is_failing && *contact == Contact::Responds {
+        let test = self.contacts.tests.entry(service).or_insert_with(|| PortTest { endpoint, ..PortTest::default() });
+        if !is_failing && test.last.contact == Some(Contact::Responds) {
             effects.extend(self.scheduler.end(&key).map(Effect::Stop));
         } else if !self.scheduler.is_run(&key) {
-            let spec = monitored::spec(&key, &Test::Connect(host.clone(), *port)).ok()?;
+            test.last = LastContact::default();
+            let spec = monitored::spec(&key, &Test::Connect(test.endpoint.0.clone(), test.endpoint.1)).ok()?;
             self.scheduler.begin_for(instance.name.folded(), now, &key, Arc::new(spec), None);
         }
-        (!*is_misleading).then_some(*contact)
+        Some(test.last.contact.filter(|_| !test.is_misleading).unwrap_or_default())
     }
 
     fn remove_port_test(&mut self, service: &Key, effects: &mut Vec<Effect>) {

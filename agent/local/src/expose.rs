@@ -74,6 +74,7 @@ impl Local {
         if !std::mem::take(&mut self.exposure.is_stale) {
             return;
         }
+        self.review_port_tests();
         let Exposure { proxies, inheriting, .. } = &mut self.exposure;
         if self.ports.reserved.is_none() {
             inheriting.retain(|key| proxies.contains_key(key));

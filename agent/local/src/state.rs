@@ -9,7 +9,7 @@
 //! over its row.
 
 use super::change::{Change, Refused};
-use super::contact::Contacts;
+use super::contact::{Contacts, LastContact};
 use super::effect::{Effect, Ticket, Write};
 use super::expose::Exposure;
 use super::ports::Ports;
@@ -105,8 +105,7 @@ pub(super) struct LocalCheck {
     pub(super) from_file: bool,
     pub(super) critical_since: Option<Instant>,
     pub(super) flaps: Flaps,
-    /// What its last run has found at the address that it connects to.
-    pub(super) contact: Option<Contact>,
+    pub(super) last_contact: LastContact,
 }
 
 /// This agent's services and checks.
@@ -415,7 +414,7 @@ impl Local {
         // A flapping check is not critical continuously, so the time until deregistration starts again.
         check.critical_since = check.critical_since.map(|_| now);
         // Feature level 13 recognizes a closed port only by the output.
-        if check.contact == Some(Contact::Closed) {
+        if check.last_contact.contact == Some(Contact::Closed) {
             (worst, format!("{FLAPPING_OUTPUT} Its last result: {}", REFUSALS[0]))
         } else {
             (worst, FLAPPING_OUTPUT.to_owned())

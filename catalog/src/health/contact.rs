@@ -1,7 +1,7 @@
 //! The typed result of a failing check.
 //!
-//! [`Check`] is a released format without a field for it. It is stored as the second value of [`EXTRA_HEADER`], which every
-//! release passes on and none shows.
+//! [`Check`] is a released format without a field for it. It is stored as the second value of [`EXTRA_HEADER`], which no
+//! release with minimums shows.
 
 use super::{EXTRA_HEADER, is_refusal};
 use crate::model::{Check, CheckDefinition};

@@ -161,10 +161,15 @@ impl Store {
         };
         let gossip = self.checks.get(node, &folded(SERF_HEALTH)).filter(|check| check.service_id.is_empty());
         let has_live_node = gossip.is_none_or(|check| check.status != Status::Critical);
-        let own = self.checks.of_instance(node, id);
-        let failing = own.iter().chain(self.checks_behind(instance)).filter(|check| check.status != Status::Passing);
+        let own = self.checks.of_instance(node, id).iter().filter(|check| !check.is_reachability());
         // If only its node has a failing check, its own have reached it.
-        let without_failure = if own.is_empty() { Contact::Unknown } else { Contact::Responds };
+        let without_failure = if own.clone().next().is_some() { Contact::Responds } else { Contact::Unknown };
+        // Only for these checks does a change queue the proxy.
+        let destination = Proxy::destination_of(instance).unwrap_or_default();
+        let is_followed =
+            |check: &&Arc<Check>| *check.service_name.folded() == *folded(&destination) && !check.is_reachability();
+        let behind = self.checks_behind(instance).iter().filter(is_followed);
+        let failing = own.chain(behind).filter(|check| check.status != Status::Passing);
         let contact = failing.map(|check| check.contact()).min().unwrap_or(without_failure);
         Row { liveness: Liveness { has_live_node, contact }, ..row }
     }

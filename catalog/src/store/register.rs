@@ -7,7 +7,7 @@ use super::apply::Change;
 use super::nodes::NodeRow;
 use super::services::mesh_watch;
 use super::{Refusal, Store, Watch};
-use crate::command::Register;
+use crate::command::{LIVENESS_LEVEL, Register};
 use crate::model::{Check, CheckId, Event, Node, SERF_HEALTH, Service, ServiceId, ServiceName, Status, Turn, folded};
 use std::sync::Arc;
 
@@ -127,6 +127,9 @@ impl Store {
         self.journal_service(&row, if old.is_none() { Turn::Came } else { Turn::Changed }, change);
         let row = Arc::new(row);
         self.health_changed(&row.node, &row.id, &row.name, change);
+        if let Some(old) = old.as_deref().filter(|old| old.name != row.name && self.feature_level >= LIVENESS_LEVEL) {
+            self.health_changed(&row.node, &row.id, &old.name, change);
+        }
         if let Some((left, last)) = self.services.insert(Arc::clone(&row)) {
             self.bump_left(left, last, change);
         }

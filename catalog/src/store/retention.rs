@@ -60,10 +60,6 @@ pub(super) struct Liveness {
     pub(super) contact: Contact,
 }
 
-impl Liveness {
-    const CONFIRMED: Self = Self { has_live_node: true, contact: Contact::Responds };
-}
-
 /// The highest is retained first: by liveness, then one with a warning, a flapping one, and the latest to fail.
 type Rank = (Liveness, bool, bool, Option<u64>);
 
@@ -80,11 +76,11 @@ impl Row {
         is_eligible.then_some((self.liveness, self.state == State::Warning, self.is_flapping, self.failed_ms))
     }
 
-    /// Whether it responds, but has not passed yet.
+    /// Whether it may be able to serve, but has not passed yet.
     fn is_newcomer(&self) -> bool {
         let is_reachable = self.reachability.is_none_or(|status| status == Status::Passing);
         let is_failing = matches!(self.state, State::Warning | State::Critical);
-        !self.has_passed && is_failing && is_reachable && self.liveness == Liveness::CONFIRMED
+        !self.has_passed && is_failing && is_reachable && self.liveness.has_live_node
     }
 
     /// Whether nothing shows that it is gone for good, at this log time.
@@ -115,8 +111,7 @@ pub(crate) struct Pool {
     /// The instances that could be retained, but are not.
     spare: OrdSet<(Rank, Key<2>)>,
     retained: OrdSet<(Rank, Key<2>)>,
-    /// By the time at which they were first seen to fail.
-    newcomers: OrdSet<(Option<u64>, Key<2>)>,
+    newcomers: OrdSet<(Liveness, Key<2>)>,
 }
 
 impl Pool {
@@ -179,7 +174,7 @@ impl Retention {
         }
         let ranked = if row.retained.is_some() { &mut pool.retained } else { &mut pool.spare };
         update(ranked, row.rank().map(|rank| (rank, key.clone())), is_added);
-        update(&mut pool.newcomers, row.is_newcomer().then(|| (row.failed_ms, key.clone())), is_added);
+        update(&mut pool.newcomers, row.is_newcomer().then(|| (row.liveness, key.clone())), is_added);
         update(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
         if pool.rows == 0 {
             self.pools.remove(&row.pool);
@@ -224,8 +219,10 @@ impl Retention {
     pub(super) fn promote(&mut self, pool: &PoolKey, outage_start_ms: u64) -> Option<()> {
         let needed = self.shortfall(pool);
         let Pool { retained, newcomers, .. } = self.pools.get(pool).filter(|pool| pool.passing == 0)?;
-        let has_worse = retained.get_min().is_some_and(|((liveness, ..), _)| *liveness < Liveness::CONFIRMED);
-        let (_, key) = newcomers.get_min().filter(|_| retained.len() < needed || has_worse)?.clone();
+        let (liveness, key) = newcomers.get_max()?.clone();
+        if retained.len() >= needed && retained.get_min().is_none_or(|((worst, ..), _)| *worst >= liveness) {
+            return None;
+        }
         let row = self.rows.get(&key)?.clone();
         self.set(&key, Some(Row { has_passed: true, failed_ms: Some(outage_start_ms), is_expired: false, ..row }));
         Some(())

@@ -212,7 +212,11 @@ fn instances_that_are_deployed_during_an_outage_succeed_the_retained_ones() {
     assert_eq!(mesh.restored(), mesh.0);
     mesh.fail(2, Contact::Closed);
     assert_eq!(mesh.retained(), "4");
+    // Its dependency may hang.
+    mesh.remove_instance("4");
+    assert_eq!(mesh.retained(), "3");
     mesh.fail(5, Contact::Responds);
+    assert_eq!(mesh.retained(), "5");
     mesh.wait(300);
     assert_eq!(mesh.retained(), "");
 }
@@ -225,6 +229,20 @@ fn an_instance_that_is_starting_is_not_retained_without_an_outage() {
         mesh.fail(0, Contact::Responds);
         mesh.fail(2, Contact::Responds);
         assert_eq!(mesh.retained(), expected);
+    }
+}
+
+#[test]
+fn the_rank_of_a_proxy_survives_a_snapshot_whatever_its_destination_is() {
+    let mut mesh = Mesh::with_minimum("1", 1);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    let proxy = json!({"DestinationServiceName": "web", "DestinationServiceID": "web"}).to_string();
+    let proxy = Service { name: "proxy".into(), kind: ServiceKind::ConnectProxy, proxy, ..Service::default() };
+    mesh.on_node(0, Some(proxy), Check { id: "alias".into(), service_id: "proxy".into(), ..Check::default() });
+    for (name, contact) in [("web", Contact::Silent), ("other", Contact::Silent), ("other", Contact::Responds)] {
+        let check = Check { id: "up".into(), service_id: "web".into(), ..Check::default() }.with_contact(Some(contact));
+        mesh.on_node(0, Some(Service { id: "web".into(), name: name.into(), ..Service::default() }), check);
+        assert_eq!(mesh.restored(), mesh.0);
     }
 }
 

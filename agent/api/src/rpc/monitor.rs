@@ -84,7 +84,7 @@ pub(crate) struct Assignment {
     pub(crate) test: Test,
     /// The recorded status, from which the success and failure thresholds count.
     pub(crate) status: Option<Status>,
-    /// The folded name of the service that its runs are charged to.
+    /// The folded name of the service that its runs are charged to, or of the node if it has none.
     #[serde(skip)]
     pub(crate) service: Arc<str>,
 }

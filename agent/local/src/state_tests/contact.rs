@@ -71,6 +71,16 @@ fn no_port_is_tested_without_a_minimum_or_beside_a_check_of_it() {
 }
 
 #[test]
+fn one_timeout_is_no_silence() {
+    let mut bench = Bench::with_instance(&json!({"TTL": "5s"}), &["web"]);
+    for (port, contact) in
+        [(Responds, Responds), (Silent, Responds), (Responds, Responds), (Silent, Responds), (Silent, Silent)]
+    {
+        assert_eq!((bench.probe(3, port).len(), bench.contact()), (1, Some(contact)));
+    }
+}
+
+#[test]
 fn a_closed_dependency_is_no_closed_instance() {
     let mut bench = Bench::with_instance(&json!({"TCP": DEPENDENCY, "Interval": "1s"}), &["web"]);
     bench.probe(5, Responds);
@@ -80,10 +90,16 @@ fn a_closed_dependency_is_no_closed_instance() {
 #[test]
 fn a_port_that_is_closed_while_its_instance_passes_proves_nothing() {
     let mut bench = Bench::with_instance(&json!({"TTL": "5s"}), &["web"]);
+    // It has started, and has died at once.
     bench.probe(2, Closed);
     bench.pass();
     bench.probe(10, Closed);
-    assert_eq!((bench.check("service:web").0, bench.contact()), (Status::Critical, None));
+    assert_eq!(bench.contact(), Some(Closed));
+    bench.pass();
+    bench.probe(4, Closed);
+    bench.pass();
+    bench.probe(10, Closed);
+    assert_eq!((bench.check("service:web").0, bench.contact()), (Status::Critical, Some(Contact::Unknown)));
     bench.probe(5, Responds);
     bench.probe(5, Closed);
     assert_eq!(bench.contact(), Some(Closed));
@@ -91,9 +107,9 @@ fn a_port_that_is_closed_while_its_instance_passes_proves_nothing() {
 
 #[test]
 fn a_program_behind_a_proxy_is_tested_where_the_proxy_connects() {
-    let mut bench = Bench::with_instance(&json!({"TTL": "5s"}), &[]);
+    let mut bench = Bench::with_instance(&json!({"TTL": "5s"}), &["web"]);
+    bench.probe(1, Responds);
     let proxy = json!({"DestinationServiceName": "web", "DestinationServiceID": "web", "LocalServicePort": 81});
     bench.change(service(&json!({"Name": "proxy", "Kind": "connect-proxy", "Port": 21000, "Proxy": proxy})));
-    bench.local.set_minimums(bench.now, &["web".into()], &mut bench.effects);
     assert_eq!(bench.probe(1, Responds), ["127.0.0.1:81"]);
 }

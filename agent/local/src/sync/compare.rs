@@ -9,6 +9,7 @@ use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
+use lictor_catalog::health::Contact;
 use lictor_catalog::{Check, Node, NodeCoordinate, Status};
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,6 +88,11 @@ impl Sync {
         if local_row.output == remote_row.output {
             self.delayed_outputs.remove(&key);
             return false;
+        }
+        // Servers that have not asked for contacts recognize a closed port by the output, and must learn of it at once.
+        let is_closed = |row: &Check| Contact::from_output(&row.kind, &row.output) == Contact::Closed;
+        if is_closed(local_row) && !is_closed(remote_row) {
+            return true;
         }
         let interval = self.options.check_update_interval;
         match self.delayed_outputs.until.get(&key) {

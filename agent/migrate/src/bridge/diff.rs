@@ -120,7 +120,7 @@ fn is_same_node(wanted: &Node, stored: &Node) -> bool {
 fn is_same_check(wanted: &Check, stored: &Check, cluster: Cluster) -> bool {
     (wanted.status, &wanted.name, &wanted.notes, wanted.service_id.folded())
         == (stored.status, &stored.name, &stored.notes, stored.service_id.folded())
-        && (cluster == Cluster::Consul || wanted.definition == stored.definition)
+        && (cluster == Cluster::Consul || wanted.plain_definition() == stored.plain_definition())
 }
 
 /// The service without the fields that differ between the clusters for the same registration.

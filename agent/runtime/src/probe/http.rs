@@ -191,7 +191,13 @@ impl Execution<'_> {
             *request.uri_mut() = format!("http://{}{}", authority(url), request.uri()).parse()?;
             request.headers_mut().extend(basic_credentials(proxy).map(|value| (PROXY_AUTHORIZATION, value)));
         } else {
-            stream = proxy::tunnel(stream, proxy, url).await?;
+            let mut target = proxy::address(url);
+            // Only later versions of SOCKS take a name.
+            if proxy.scheme() == "socks4" {
+                let peers = self.resolve(&target, limit).await?;
+                target = peers.iter().find(|peer| peer.is_ipv4()).ok_or("SOCKS 4 needs an IPv4 address")?.to_string();
+            }
+            stream = proxy::tunnel(stream, proxy, &target).await?;
         }
         let mut connection = if url.scheme() == "http" {
             Connection::http1(stream).await?

@@ -273,6 +273,8 @@ impl Execution<'_> {
                     docker::run(&self.shared.docker, &docker::host(), &container, &args, output_max),
                 )
                 .await
+                // It connects to Docker, and not to the instance.
+                .with_contact(None)
             }
             Probe::H2ping { address, tls, timeout } => {
                 let on_timeout = timed_out("HTTP2 ping failed", timeout);

@@ -92,9 +92,9 @@ pub(super) fn basic_credentials(url: &Url) -> Option<HeaderValue> {
     format!("Basic {}", BASE64_STANDARD.encode(login(url)?.join(&b':'))).parse().ok()
 }
 
-/// Asks the proxy at the other end of `stream` to connect to the host of a URL. As in Go, the proxy looks it up.
-pub(super) async fn tunnel(stream: Box<dyn Stream>, proxy: &Url, url: &Url) -> Result<Box<dyn Stream>, Failure> {
-    let target: Uri = format!("{}://{}", url.scheme(), address(url)).parse()?;
+/// Asks the proxy at the other end of `stream` to connect to `host:port`. As in Go, the proxy looks it up.
+pub(super) async fn tunnel(stream: Box<dyn Stream>, proxy: &Url, target: &str) -> Result<Box<dyn Stream>, Failure> {
+    let target: Uri = target.parse()?;
     let connector = Connector(Some(stream));
     let stream = if proxy.scheme().starts_with("socks4") {
         SocksV4::new(Uri::default(), connector).call(target).await?

@@ -166,7 +166,8 @@ impl Poll {
         now: Instant,
     ) -> Option<Decision> {
         let check = self.target.check();
-        let is_ranked = status != Status::Passing && !self.is_reachability() && store.has_minimum_on(&check.node);
+        let is_of_instance = matches!(self.target.test(), Test::Check(_)) && !check.service_id.is_empty();
+        let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_on(&check.node);
         let is_typed = is_ranked && store.feature_level() >= LIVENESS_LEVEL;
         let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
         let is_output_due =

@@ -7,7 +7,8 @@ use crate::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Report, Response, T
 use crate::state::signal::Signal;
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Decision, TargetBasis, Verdict};
-use lictor_catalog::model::{Check, Condition, ConditionKind};
+use lictor_catalog::mesh::or;
+use lictor_catalog::model::{Check, Condition, ConditionKind, folded};
 use lictor_catalog::store::{NodeRange, NodeVersions};
 use lictor_catalog::{SplitMix64, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +105,7 @@ impl Tally {
                 name: poll.name(),
                 test: target.test().clone(),
                 status: target.status(),
-                service: target.check().service_name.folded(),
+                service: folded(or(&target.check().service_name, &target.check().node)).into(),
             })?;
             size += crate::rpc::encode(&assignment).len();
             Some(assignment)
