@@ -248,6 +248,7 @@ impl Supervisor<'_, '_> {
         // A program that runs elsewhere may still wait for responses.
         let linger = if self.settings.command.is_empty() { self.settings.drain.max(LINGER) } else { LINGER };
         let limit = deadline.since(clock::now()).max(CLOSE_TIME_MIN);
+        let linger = linger.min(limit - CLOSE_TIME_MIN / 2);
         let is_closed = tokio::select! {
             closed = timeout(limit, self.proxy.connections.close(linger)) => closed.is_ok(),
             () = self.events.interrupt() => false,

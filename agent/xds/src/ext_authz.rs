@@ -23,8 +23,10 @@ use serde::Deserialize;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How many slots of each kind always have content. An older listener may have more than the current one.
-const SLOTS_MIN: usize = 4;
+/// A listener has at least so many slots at each stage. A further one replaces the listener.
+const SLOTS_MIN: usize = 2;
+/// How many slots at each stage always have content, since an older listener may have more than the current one.
+const FILLED_SLOTS_MIN: usize = 8;
 
 /// Where an extension runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -173,7 +175,7 @@ impl Generator<'_> {
         }
         let configs = self.authorization_configs(stage, is_http);
         let added: Vec<_> = if is_http {
-            let slots = 0..configs.as_ref().map_or(0, Vec::len).max(1);
+            let slots = 0..configs.as_ref().map_or(0, Vec::len).max(SLOTS_MIN);
             slots.map(|slot| Filter::discovered(stage.slot_name(slot), &[HttpFilter::default().pack()])).collect()
         } else {
             configs.iter().flatten().map(|config| Filter::new("network.ext_authz", config.clone())).collect()
@@ -188,7 +190,7 @@ impl Generator<'_> {
         for stage in Stage::ALL {
             // The listeners report an error.
             let mut configs = self.authorization_configs(stage, true).unwrap_or_else(|_| vec![HttpRbac::denial()]);
-            configs.resize(configs.len().max(SLOTS_MIN), HttpRbac::default().pack());
+            configs.resize(configs.len().max(FILLED_SLOTS_MIN), HttpRbac::default().pack());
             for (slot, config) in configs.into_iter().enumerate() {
                 let name = stage.slot_name(slot);
                 let named = |config| TypedExtensionConfig { name: name.clone(), typed_config: Some(config) };
@@ -295,6 +297,7 @@ impl Generator<'_> {
         );
         cluster.set_protocol(if is_grpc { "grpc" } else { "http" });
         self.add_cluster(&cluster);
+        self.resources.delay_removal(&cluster.name);
         Ok(cluster.name)
     }
 }

@@ -89,6 +89,8 @@ pub(crate) struct EncodedResource {
     pub(crate) is_provisional: bool,
     /// Whether it may name a cluster, and so must not precede that.
     pub(crate) needs_clusters: bool,
+    /// Whether requests in progress still use it when no other resource names it any more.
+    pub(crate) is_removed_late: bool,
     /// The byte range of each service in `message`. Any of them can be left out without affecting the others.
     parts: Vec<(String, Range<usize>)>,
     /// Simpler messages to try in order, each with a description of its effect.
@@ -221,6 +223,16 @@ impl Resources {
                 encoded.is_provisional = true;
             }
         }
+    }
+
+    pub(crate) fn delay_removal(&mut self, cluster: &str) {
+        if let Some(encoded) = self.get_mut(Kind::Cluster, cluster) {
+            encoded.is_removed_late = true;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, kind: Kind, name: &str) {
+        self.by_kind[kind as usize].remove(name);
     }
 
     pub(crate) fn get_mut(&mut self, kind: Kind, name: &str) -> Option<&mut EncodedResource> {

@@ -35,7 +35,7 @@ pub enum RootError {
     #[error("the root may not sign intermediate CAs: use one with a path length of at least 1")]
     NoIntermediates,
     #[error(
-        "the built-in proxy would refuse the certificates below this root: {0}; use a root that allows spiffe:// URIs below .consul"
+        "the built-in proxy would refuse the certificates below this root: {0}; use another root, whose constraints allow spiffe:// URIs below .consul"
     )]
     Unverifiable(String),
     #[error("the cluster has no root yet: correct connect.ca_provider and connect.ca_config on the servers")]

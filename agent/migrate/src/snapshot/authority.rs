@@ -16,8 +16,8 @@ const ACTIVE_ROOT: Reason =
     Reason::skipped("active CA roots", "lictor generates its own root; certificates of the old one are not trusted");
 
 const VAULT_ROOT: Reason = Reason::skipped(
-    "CA roots in Vault",
-    "such a root stays in use if the servers have Vault's settings and this trust domain",
+    "active CA roots",
+    "a root in Vault stays in use if the servers have Vault's settings and this trust domain",
 );
 
 /// The CA's records, until all were read.

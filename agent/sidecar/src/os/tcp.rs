@@ -29,7 +29,7 @@ pub(crate) fn set_acknowledgement_timeout(_socket: &SockRef<'_>, _timeout: Durat
 }
 
 /// What has become of the data that a socket has accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendState {
     /// In bytes.
     pub(crate) unacknowledged: u32,
@@ -100,8 +100,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         // Some sandboxes have no netlink.
-        let Ok(state) = send_state(&socket) else { return };
-        assert_eq!(state, SendState { unacknowledged: 0, retransmissions: 0 });
+        if send_state(&socket).is_err_and(|error| error.raw_os_error().is_some()) {
+            return;
+        }
+        assert_eq!(send_state(&socket).unwrap(), SendState::default());
         socket.writable().await.unwrap();
         while socket.try_write(&[0; 4096]).is_ok() {}
         let state = send_state(&socket).unwrap();

@@ -24,7 +24,7 @@ use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::IpAddr;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
@@ -38,6 +38,8 @@ const HTTP2_START: &[u8] = b"PRI ";
 const CANCELLED_MAX: usize = 10_000;
 /// How long the rest of a refused upload is read, since a close would reset the connection before the response is read.
 const LINGER_TIME: Duration = Duration::from_secs(5);
+/// In HTTP/2, a cancellation makes the instance discard what it has not read yet.
+const CANCEL_DELAY: Duration = Duration::from_secs(1);
 const READ_SIZE: usize = 8 << 10;
 
 /// `buffers` has a permit for each connection that may stay with hyper.
@@ -143,14 +145,29 @@ async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphor
         }
         drop(client);
         let response = lock(&abandoned).take()?;
-        futures_util::future::select(response, pin!(owner.delivered())).await;
-        // The connection to the instance ends in its own task, and an exit before that would reset it.
-        Box::pin(tokio::time::sleep(SETTLE_TIME)).await;
+        Box::pin(complete(response, owner)).await;
         return None;
     }
     // hyper may have read the beginning of the next request.
     client.unread = [read_buf, std::mem::take(&mut client.unread)].concat().into();
     Some(client)
+}
+
+/// Sends a request whose client has gone, and then cancels it.
+async fn complete(response: BoxFuture<'_, Http1Response>, owner: &Owner) {
+    let sent = async {
+        owner.delivered().await;
+        let _undelivered = Undelivered::new(owner, true);
+        tokio::time::sleep(CANCEL_DELAY).await;
+    };
+    tokio::select! {
+        biased;
+        _ = response => {}
+        () = sent => {}
+    }
+    // The connection to the instance ends in its own task, and an exit before that would reset it.
+    let _undelivered = Undelivered::new(owner, true);
+    tokio::time::sleep(SETTLE_TIME).await;
 }
 
 type Http1Response = Result<Response<ResponseBody>, Infallible>;

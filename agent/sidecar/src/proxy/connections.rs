@@ -24,15 +24,17 @@ const LINGER_STEPS: u32 = 10;
 /// `Some` once the proxy closes, with the time for which a connection may stay open without undelivered data.
 type Closing = Option<Duration>;
 
+/// [`Connections::close`] waits until all of these are dropped.
+pub(super) type ExitGuard = watch::Receiver<Closing>;
+
 #[derive(Default)]
 pub(crate) struct Connections {
     workers: Workers,
-    /// Each receiver is a reason to wait.
     closing: watch::Sender<Closing>,
     pub(super) links: Links,
 }
 
-async fn closing(receiver: &mut watch::Receiver<Closing>) -> Duration {
+async fn closing(receiver: &mut ExitGuard) -> Duration {
     let linger = receiver.wait_for(Option::is_some).await.ok().and_then(|linger| *linger);
     // Boxed, so that a connection does not keep the memory for it.
     Box::pin(sleep(SETTLE_TIME)).await;
@@ -44,6 +46,10 @@ impl Connections {
         Arc::new(Self { workers, ..Self::default() })
     }
 
+    pub(super) fn exit_guard(&self) -> ExitGuard {
+        self.closing.subscribe()
+    }
+
     /// Passes the clients of a listener to `accepted`, until the proxy has closed.
     pub(crate) fn accept<F: FnMut(&Self, TcpStream, SocketAddr)>(
         self: &Arc<Self>,
@@ -51,7 +57,7 @@ impl Connections {
         mut accepted: F,
     ) -> impl Future<Output = ()> + use<F> {
         let connections = Arc::clone(self);
-        let mut receiver = self.closing.subscribe();
+        let mut receiver = self.exit_guard();
         async move {
             let mut clients = pin!(async {
                 loop {
@@ -77,7 +83,7 @@ impl Connections {
         socket: TcpStream,
         serve: impl FnOnce(TcpStream, Owner) -> F + Send + 'static,
     ) {
-        let owner = Owner::new(self.closing.subscribe());
+        let owner = Owner::new(self.exit_guard());
         self.workers.enter(socket, |socket| owner.run(|owner| serve(socket, owner)));
     }
 
@@ -94,7 +100,7 @@ impl Connections {
 pub(crate) struct Owner(Arc<State>);
 
 struct State {
-    closing: watch::Receiver<Closing>,
+    closing: ExitGuard,
     is_closing: AtomicBool,
     undelivered: AtomicUsize,
     /// Whether the connection's task waits for `delivered`. Most never do, and so notify no one.
@@ -103,7 +109,7 @@ struct State {
 }
 
 impl Owner {
-    fn new(closing: watch::Receiver<Closing>) -> Self {
+    fn new(closing: ExitGuard) -> Self {
         let [is_closing, is_awaited] = [false; 2].map(AtomicBool::new);
         Self(Arc::new(State { closing, is_closing, undelivered: 0.into(), is_awaited, delivered: Notify::new() }))
     }

@@ -1,6 +1,6 @@
 //! The streamed parts of one request and its response, and what their end says about the instance.
 
-use super::body::{Body, NextFrame, Reader, Source, poll_within};
+use super::body::{BUFFER_MAX, Body, NextFrame, Reader, Source, poll_within};
 use super::connections::Owner;
 use super::endpoint::Sender;
 use super::headers;
@@ -23,6 +23,8 @@ use tokio::sync::{Notify, watch};
 
 /// How long a body waits for an instance that may not know `Expect`, as in curl.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a body that costs less to send than to wait for.
+const SHORT_CONTINUE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// What an upload waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,8 @@ impl Upload {
         if request.body().is_complete() {
             return None;
         }
+        let is_short = request.body().size_hint().exact().is_some_and(|length| length <= BUFFER_MAX);
+        let limit = if is_short { SHORT_CONTINUE_TIMEOUT } else { CONTINUE_TIMEOUT };
         let permission = request.headers().contains_key(header::EXPECT).then(|| {
             let continued = Arc::new(Notify::new());
             let signal = Arc::clone(&continued);
@@ -54,7 +58,7 @@ impl Upload {
                     signal.notify_one();
                 }
             });
-            async move { _ = tokio::time::timeout(CONTINUE_TIMEOUT, continued.notified()).await }.boxed()
+            async move { _ = tokio::time::timeout(limit, continued.notified()).await }.boxed()
         });
         let (progress, receiver) = watch::channel(UploadWait::Instance);
         request.body_mut().set_reader(Self { permission, idle: idle.cloned(), progress });

@@ -3,33 +3,30 @@
 //! `TCP_USER_TIMEOUT` would also end a connection whose peer merely does not read. So the kernel is asked about each connection that
 //! has fallen silent.
 
+use super::connections::Connections;
 use super::endpoint::Endpoint;
-use crate::os::tcp::{self, SendState};
+use crate::os::tcp;
 use futures_util::task::AtomicWaker;
 use lictor_base::sync::lock;
-use socket2::SockRef;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::Context;
-use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// After so many sweeps of silence, the kernel is asked.
 const SILENT_SWEEPS: u8 = 5;
 /// With their backoff, these take 25 s in a local network.
 const RETRANSMISSIONS_MAX: u8 = 7;
-/// The limit where the kernel cannot be asked. It is long, since it also applies to a peer that does not read.
-const FALLBACK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The open connections to other machines.
 #[derive(Default)]
 pub(super) struct Links(Mutex<Vec<Weak<Link>>>);
 
 /// What a stream shares with the sweep.
-#[derive(Default)]
 pub(super) struct Link {
+    pub(super) connections: Arc<Connections>,
     /// Counts from 1 since the peer was last heard. 0 if all writes are known to be acknowledged.
     silent_sweeps: AtomicU8,
     /// Set if the connection ends after its instance has left the list.
@@ -39,12 +36,6 @@ pub(super) struct Link {
 }
 
 impl Links {
-    pub(super) fn add(&self, instance: Weak<Endpoint>) -> Arc<Link> {
-        let link = Arc::new(Link { instance, ..Link::default() });
-        lock(&self.0).push(Arc::downgrade(&link));
-        link
-    }
-
     /// Wakes the connections that may have to end.
     pub(super) fn sweep(&self, mut is_overdue: impl FnMut(&Arc<Endpoint>) -> bool) {
         let mut open = Vec::new();
@@ -63,6 +54,18 @@ impl Links {
 }
 
 impl Link {
+    pub(super) fn new(connections: &Arc<Connections>, instance: Weak<Endpoint>) -> Arc<Self> {
+        let link = Arc::new(Self {
+            connections: Arc::clone(connections),
+            silent_sweeps: AtomicU8::new(0),
+            instance,
+            is_removed: AtomicBool::new(false),
+            waker: AtomicWaker::new(),
+        });
+        lock(&connections.links.0).push(Arc::downgrade(&link));
+        link
+    }
+
     /// The peer is alive, but may not have acknowledged the last write.
     pub(super) fn note_read(&self) {
         self.silent_sweeps.store(1, Relaxed);
@@ -86,12 +89,12 @@ impl Link {
         if self.silent_sweeps.load(Relaxed) <= SILENT_SWEEPS {
             return Ok(());
         }
-        let state = tcp::send_state(socket);
-        self.silent_sweeps.store(u8::from(matches!(state, Ok(SendState { unacknowledged: 1.., .. }))), Relaxed);
-        match state {
-            Ok(state) if state.retransmissions >= RETRANSMISSIONS_MAX => Err(ErrorKind::TimedOut.into()),
-            Ok(_) => Ok(()),
-            Err(_) => tcp::set_acknowledgement_timeout(&SockRef::from(socket), FALLBACK_TIMEOUT),
+        // Where the kernel cannot be asked, its own limit applies.
+        let state = tcp::send_state(socket).unwrap_or_default();
+        if state.retransmissions >= RETRANSMISSIONS_MAX {
+            return Err(ErrorKind::TimedOut.into());
         }
+        self.silent_sweeps.store(u8::from(state.unacknowledged > 0), Relaxed);
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! A connection with or without TLS.
 
-use super::connections::Connections;
+use super::connections::{Connections, ExitGuard};
 use super::endpoint::Endpoint;
 use super::link::Link;
 use std::io::{self, ErrorKind, IoSlice};
@@ -24,6 +24,8 @@ pub(crate) struct Stream {
     was_reset: bool,
     /// `None` for a connection of the program.
     link: Option<Arc<Link>>,
+    /// Set while a write waits. hyper and TLS hold data then, also after their client has gone.
+    blocked: Option<ExitGuard>,
 }
 
 enum Transport {
@@ -34,7 +36,14 @@ enum Transport {
 
 impl Stream {
     const fn new(transport: Transport) -> Self {
-        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false, link: None }
+        Self {
+            transport,
+            resets_on_close: false,
+            ignores_write_errors: false,
+            was_reset: false,
+            link: None,
+            blocked: None,
+        }
     }
 
     pub(crate) const fn plain(stream: TcpStream) -> Self {
@@ -46,8 +55,8 @@ impl Stream {
     }
 
     /// Has the connection end if its peer vanishes, or if this instance stays out of the list for too long.
-    pub(crate) fn watched(self, connections: &Connections, instance: Weak<Endpoint>) -> Self {
-        Self { link: Some(connections.links.add(instance)), ..self }
+    pub(crate) fn watched(self, connections: &Arc<Connections>, instance: Weak<Endpoint>) -> Self {
+        Self { link: Some(Link::new(connections, instance)), ..self }
     }
 
     /// Fails an operation that would wait, if the connection must end.
@@ -59,6 +68,12 @@ impl Stream {
             return Poll::Ready(Err(error));
         }
         Poll::Pending
+    }
+
+    fn checked_write<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {
+        let result = self.checked(result, context);
+        self.blocked = self.link.as_ref().filter(|_| result.is_pending()).map(|link| link.connections.exit_guard());
+        result
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
@@ -85,7 +100,7 @@ impl Stream {
     }
 
     fn written<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>, all: T) -> Poll<io::Result<T>> {
-        let result = self.checked(result, context);
+        let result = self.checked_write(result, context);
         let Poll::Ready(Err(error)) = &result else { return result };
         self.was_reset |= error.kind() != ErrorKind::BrokenPipe;
         let is_closed = matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
@@ -108,9 +123,6 @@ impl AsyncRead for Stream {
                 result => result,
             },
         };
-        if result.is_pending() && self.was_reset {
-            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
-        }
         ready!(self.checked(result, context))?;
         self.link.iter().for_each(|link| link.note_read());
         Poll::Ready(if self.was_reset && buffer.filled().len() == before {
@@ -164,6 +176,6 @@ impl AsyncWrite for Stream {
         }
         self.set_reset_on_close(false);
         let result = self.writer().poll_shutdown(context);
-        self.checked(result, context)
+        self.checked_write(result, context)
     }
 }

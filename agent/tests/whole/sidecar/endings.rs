@@ -40,8 +40,9 @@ impl Case {
         let mut rng = Rng::new(seed * 4 + u64::from(is_http) * 2 + u64::from(is_mesh));
         let faults = [SenderResets, ClientSidecarIsKilled, GraceEnds, ServerSidecarIsKilled];
         let ending = if seed % 4 < 2 { Exit } else { faults[rng.below(3 + u64::from(is_mesh)) as usize] };
-        let bits = [7, 17, 21][rng.below(3) as usize];
-        let size = 1 + rng.below(1 << bits) as usize;
+        let bits = [7, 17, 23][rng.below(3) as usize];
+        // The first case exceeds all buffers.
+        let size = if seed == 0 { 5 << 20 } else { 1 + rng.below(1 << bits) as usize };
         let cut = if ending == Exit { size } else { rng.below(size as u64) as usize };
         Self { seed, is_http, is_mesh, is_upload: seed.is_multiple_of(2), ending, size, cut }
     }
@@ -103,7 +104,7 @@ async fn start(cluster: &Cluster, agent: &Agent, case: Case, port: u16) -> (Side
         server.logs("the public listener is at").await;
         // Its first run may have preceded the listener.
         let check = format!("/v1/agent/check/run/service:{name}-{ip}-{port}-sidecar-proxy:1");
-        cluster.put(agent, &check, String::new()).await;
+        cluster.put(agent, &check, String::new()).await.unwrap();
     } else {
         let service = json!({"Name": name, "Address": "127.0.0.1", "Port": port});
         cluster.put(agent, "/v1/agent/service/register", service.to_string()).await.unwrap();

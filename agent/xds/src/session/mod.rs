@@ -16,7 +16,11 @@ use crate::proto::discovery::DeltaDiscoveryResponse;
 use crate::request::{Request, RequestError, frame};
 use crate::resources::{Kind, Resources};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use subscription::{Scope, Subscription};
+
+/// About a minute, which is longer than requests wait for their authorization.
+const RETIREMENT_TICKS: u32 = 20;
 
 /// The proxy has refused a resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,6 +38,8 @@ pub struct Session {
     subscriptions: [Subscription; Kind::ALL.len()],
     /// Nothing is sent before the first update, so that a proxy that reconnects keeps what it has.
     resources: Option<Resources>,
+    /// The clusters among those that are only kept for requests in progress, with the ticks until their removal.
+    retired: BTreeMap<String, u32>,
     responses: u64,
 }
 
@@ -49,7 +55,14 @@ impl Session {
     }
 
     /// Sets the configuration that the proxy should have.
-    pub fn update(&mut self, resources: Resources) {
+    pub fn update(&mut self, mut resources: Resources) {
+        self.retired.retain(|name, _| !resources.all(Kind::Cluster).contains_key(name));
+        for (name, encoded) in self.resources.iter().flat_map(|previous| previous.all(Kind::Cluster)) {
+            if encoded.is_removed_late && !resources.all(Kind::Cluster).contains_key(name) {
+                self.retired.entry(name.clone()).or_insert(RETIREMENT_TICKS);
+                resources.add(Kind::Cluster, name, encoded.clone());
+            }
+        }
         for kind in Kind::ALL {
             self.subscriptions[kind as usize].update(resources.all(kind));
         }
@@ -59,6 +72,11 @@ impl Session {
     /// Call it every few seconds. Rejected resources are sent again after a growing number of calls.
     pub fn tick(&mut self) {
         self.subscriptions.iter_mut().for_each(Subscription::tick);
+        let Some(resources) = &mut self.resources else { return };
+        self.retired.values_mut().for_each(|ticks| *ticks -= 1);
+        for (name, _) in self.retired.extract_if(.., |_, ticks| *ticks == 0) {
+            resources.remove(Kind::Cluster, &name);
+        }
     }
 
     /// The rejections that are not resolved yet.

@@ -213,3 +213,34 @@ fn neither_another_mistake_nor_a_retry_interrupts_a_good_service() {
     }
     assert!(session.rejections().next().unwrap().to_string().contains(r#"["a", "b", "e", "f", "g"]"#));
 }
+
+#[test]
+fn a_filter_follows_its_cluster_which_outlasts_the_requests_that_use_it() {
+    let with_filter = |clusters: &[(&str, u8, u8)], is_authorized: bool| {
+        let mut resources = resources(clusters);
+        let content = RouteConfiguration { name: is_authorized.to_string(), ..Default::default() };
+        resources.add(Kind::Filter, "f", EncodedResource::new(&content)).needs_clusters = true;
+        if is_authorized {
+            resources.add(Cluster, "judge", EncodedResource::new(&content));
+            resources.delay_removal("judge");
+        }
+        resources
+    };
+    let clusters = [("a", 0, 0), ("b", 0, 0)];
+    let mut session = running();
+    session.subscribe(Kind::Filter, &["f"]);
+    session.update(with_filter(&clusters, true));
+    assert_eq!(session.sent(), ["Cluster +judge"]);
+    session.accept(&[Cluster]);
+    assert_eq!(session.sent(), ["Filter +f"]);
+    session.accept(&[Kind::Filter]);
+    session.update(with_filter(&clusters, false));
+    assert_eq!(session.sent(), ["Filter +f"]);
+    session.accept(&[Kind::Filter]);
+    for _ in 0..RETIREMENT_TICKS {
+        session.update(with_filter(&clusters, false));
+        assert_eq!(session.sent(), [""; 0]);
+        session.tick();
+    }
+    assert_eq!(session.sent(), ["Cluster -judge"]);
+}
