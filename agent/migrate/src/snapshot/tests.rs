@@ -172,7 +172,10 @@ fn a_root_whose_key_is_elsewhere_is_skipped() {
     let (store, report) = read(&encode(&[root(false), root(true), (15, config)])).unwrap();
     assert!(store.authority().is_none());
     assert_eq!(notes(&report), [("active CA roots", 1)]);
-    assert_eq!(report.notes[0].examples, ["its key is held by the provider \"vault\""]);
+    assert_eq!(
+        report.notes[0].examples,
+        [format!("set connect.ca_config.cluster_id to {}, or all identities change", id(1))]
+    );
 }
 
 #[test]

@@ -226,7 +226,7 @@ fn a_filter_follows_its_cluster_which_outlasts_the_requests_that_use_it() {
         }
         resources
     };
-    let clusters = [("a", 0, 0), ("b", 0, 0)];
+    let clusters = [("a", 1, 1), ("b", 1, 1)];
     let mut session = running();
     session.subscribe(Kind::Filter, &["f"]);
     session.update(with_filter(&clusters, true));
