@@ -5,7 +5,7 @@
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
-use crate::checks::{is_host_at, monitored};
+use crate::checks::{CheckSpec, Kind, UdpCheck, host_and_port, is_host_at, monitored};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Contact, Test};
 use lictor_catalog::mesh::or;
@@ -14,8 +14,9 @@ use lictor_catalog::{Check, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Begins the key of a port test in the schedule. The keys of checks have no capitals.
-const TEST_PREFIX: &str = "Port:";
+/// Begin the keys of a port test in the schedule. The keys of checks have no capitals.
+const TCP_PREFIX: &str = "TCP:";
+const UDP_PREFIX: &str = "UDP:";
 
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
@@ -47,14 +48,17 @@ impl LastContact {
 struct PortTest {
     endpoint: (String, u16),
     last: LastContact,
+    has_responded: bool,
+    /// The result for UDP, which is tested while the instance fails and the port has always refused TCP.
+    udp: Option<Contact>,
     /// Whether its last run has failed while the instance was passing.
     is_contradicted: bool,
-    /// Whether the instance has passed again after that, as one does that serves UDP.
+    /// Whether the instance has passed again after that, as one does that listens on another address.
     is_misleading: bool,
 }
 
-fn test_key(service: &str) -> Key {
-    format!("{TEST_PREFIX}{service}").into()
+fn test_key(prefix: &str, service: &str) -> Key {
+    format!("{prefix}{service}").into()
 }
 
 impl LocalCheck {
@@ -78,9 +82,17 @@ impl Local {
             self.contacts.stale.extend(check.last_contact.update(contact).then(|| check.row.service_id.folded()));
             return;
         }
-        let Some(service) = key.strip_prefix(TEST_PREFIX).map(Key::from) else { return };
+        if let Some(service) = key.strip_prefix(UDP_PREFIX).map(Key::from)
+            && let Some(test) = self.contacts.tests.get_mut(&service)
+        {
+            test.is_misleading &= contact != Contact::Responds;
+            self.contacts.stale.extend((test.udp.replace(contact) != Some(contact)).then_some(service));
+            return;
+        }
+        let Some(service) = key.strip_prefix(TCP_PREFIX).map(Key::from) else { return };
         let is_failing = self.is_failing(&service);
         let Some(test) = self.contacts.tests.get_mut(&service) else { return };
+        test.has_responded |= contact == Contact::Responds;
         test.is_contradicted = contact != Contact::Responds && !is_failing;
         test.is_misleading &= contact != Contact::Responds;
         self.contacts.stale.extend(test.last.update(contact).then_some(service));
@@ -188,21 +200,34 @@ impl Local {
             self.remove_port_test(&service, effects);
         }
         let is_failing = self.is_failing(&service);
-        let key = test_key(&service);
+        let [tcp_key, udp_key] = [TCP_PREFIX, UDP_PREFIX].map(|prefix| test_key(prefix, &service));
         let test = self.contacts.tests.entry(service).or_insert_with(|| PortTest { endpoint, ..PortTest::default() });
+        let (host, port) = &test.endpoint;
+        let spec = |key: &Key| monitored::spec(key, &Test::Connect(host.clone(), *port)).ok();
         if !is_failing && test.last.contact == Some(Contact::Responds) {
-            effects.extend(self.scheduler.end(&key).map(Effect::Stop));
-        } else if !self.scheduler.is_run(&key) {
+            effects.extend(self.scheduler.end(&tcp_key).map(Effect::Stop));
+        } else if !self.scheduler.is_run(&tcp_key) {
             test.last = LastContact::default();
-            let spec = monitored::spec(&key, &Test::Connect(test.endpoint.0.clone(), test.endpoint.1)).ok()?;
-            self.scheduler.begin_for(instance.name.folded(), now, &key, Arc::new(spec), None);
+            self.scheduler.begin_for(instance.name.folded(), now, &tcp_key, Arc::new(spec(&tcp_key)?), None);
         }
-        Some(test.last.contact.filter(|_| !test.is_misleading).unwrap_or_default())
+        let may_serve_udp = is_failing && !test.has_responded && test.last.contact == Some(Contact::Closed);
+        if !may_serve_udp {
+            test.udp = None;
+            effects.extend(self.scheduler.end(&udp_key).map(Effect::Stop));
+        } else if !self.scheduler.is_run(&udp_key) {
+            let spec =
+                CheckSpec { kind: Kind::Udp(UdpCheck { address: host_and_port(host, *port) }), ..spec(&udp_key)? };
+            self.scheduler.begin_for(instance.name.folded(), now, &udp_key, Arc::new(spec), None);
+        }
+        let contact = if may_serve_udp { test.udp } else { test.last.contact };
+        Some(contact.filter(|_| !test.is_misleading).unwrap_or_default())
     }
 
     fn remove_port_test(&mut self, service: &Key, effects: &mut Vec<Effect>) {
         if self.contacts.tests.remove(service).is_some() {
-            effects.extend(self.scheduler.end(&test_key(service)).map(Effect::Stop));
+            for prefix in [TCP_PREFIX, UDP_PREFIX] {
+                effects.extend(self.scheduler.end(&test_key(prefix, service)).map(Effect::Stop));
+            }
         }
     }
 }

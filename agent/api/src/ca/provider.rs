@@ -69,6 +69,7 @@ pub(crate) struct Ca<'a> {
     /// The trust domain to use if there is no root yet.
     pub(crate) trust_domain: Uuid,
     pub(crate) is_federated: bool,
+    pub(crate) certifies_agents: bool,
     pub(crate) unix_ms: u64,
 }
 
@@ -93,6 +94,9 @@ impl Ca<'_> {
         // A root that is in use may serve only Envoy, and must be able to get new credentials.
         if active.is_none_or(|active| active.id != root.id) {
             rotation::verify_trial_leaf(&root, &intermediate.authority, self.unix_ms / 1000)?;
+            if self.certifies_agents {
+                rotation::verify_trial_agent(&root, &intermediate.authority, self.unix_ms / 1000)?;
+            }
         }
         // Signing has tested the credentials. Keep the current intermediate if it still fits: each new one pushes out
         // one that may still be in use.
@@ -127,7 +131,11 @@ impl Ca<'_> {
                 .environment
                 .compute(&mut || result = rotation::update(active, settings, is_unsigned, self.unix_ms));
         }
-        Ok(MeshCommand::ConfigureCa(Box::new(self.cross_signed(CaUpdate { forced, ..result? }, false).await?)))
+        let update = CaUpdate { forced, ..result? };
+        if let Some(Successor { root, .. }) = update.successor.as_ref().filter(|_| self.certifies_agents) {
+            rotation::verify_trial_agent(root, root, self.unix_ms / 1000)?;
+        }
+        Ok(MeshCommand::ConfigureCa(Box::new(self.cross_signed(update, false).await?)))
     }
 
     /// Has a root in Vault sign its successor, and checks the length of the chains.

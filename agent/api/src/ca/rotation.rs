@@ -1,6 +1,7 @@
 //! New roots: generated or given by the operator, and signed by the root that they replace.
 
 use super::authority::{self, ImportError};
+use super::identity::AgentIdentity;
 use bytes::Bytes;
 use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::{Authority, Signing};
@@ -38,6 +39,11 @@ pub enum RootError {
         "the built-in proxy would refuse the certificates below this root: {0}; use another root, whose constraints allow spiffe:// URIs below .consul"
     )]
     Unverifiable(String),
+    #[error(
+        "the servers would refuse the certificates that this root gives to client agents: its constraints must allow \
+         the names localhost, 127.0.0.1 and ::1"
+    )]
+    ExcludesAgents,
     #[error("the cluster has no root yet: correct connect.ca_provider and connect.ca_config on the servers")]
     Missing,
     #[error("error generating CA root certificate: {0}")]
@@ -70,13 +76,23 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
 /// Verifies a leaf of `signer` as a proxy does that has only this root. A cross-signature would hide a failure until the
 /// previous root is retired.
 pub(super) fn verify_trial_leaf(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
-    let leaf = authority::certify(signer, "trial", "trial", &authority::generate()?.public, unix_s)?.der.into();
+    let leaf = authority::certify(signer, "trial", "trial", &authority::generate()?.public, unix_s)?.der;
+    verify(root, signer, leaf, unix_s).map_err(|error| RootError::Unverifiable(lictor_pki::describe(&error)))
+}
+
+/// The same for the certificate of a client agent, which has more names.
+pub(crate) fn verify_trial_agent(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
+    let identity = AgentIdentity { node: "trial".to_owned(), token: None };
+    let leaf = authority::certify_agent(signer, "trial", &identity, &[], &[], &authority::generate()?.public, unix_s)?;
+    verify(root, signer, leaf, unix_s).or(Err(RootError::ExcludesAgents))
+}
+
+fn verify(root: &Authority, signer: &Authority, leaf: Vec<u8>, unix_s: u64) -> Result<(), rustls::Error> {
     let store = TrustStore::new([&root.certificate.to_vec().into()]);
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
+    let leaf = leaf.into();
     let verify = |usage| store.verify(&leaf, &[signer.certificate[..].into()], usage, now);
-    verify(Usage::Server)
-        .and_then(|()| verify(Usage::Client))
-        .map_err(|error| RootError::Unverifiable(lictor_pki::describe(&error)))
+    verify(Usage::Server).and_then(|()| verify(Usage::Client))
 }
 
 /// The update that applies these settings. The root stays unless they name another key, certificate or kind of key.

@@ -19,6 +19,7 @@ pub(crate) fn from_store<'a, H: Host>(host: &'a H, store: &'a Store) -> Option<C
         datacenter: &config.datacenter,
         trust_domain: config.trust_domain.unwrap_or_else(|| host.rng().uuid()),
         is_federated: wan::federated(host).is_some(),
+        certifies_agents: config.certifies_agents(),
         unix_ms: host.unix_ms(),
     })
 }

@@ -97,6 +97,9 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
         Some(active) if store.feature_level() >= MESH_LEVEL => {
             let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
             let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;
+            if let Some(new) = update.successor.as_ref().filter(|_| context.facts.config.certifies_agents()) {
+                rotation::verify_trial_agent(&new.root, &new.root, context.unix_ms / 1000).map_err(invalid)?;
+            }
             if super::wan::is_federated(context) {
                 rotation::check_path_lengths(active, &update).map_err(invalid)?;
             }

@@ -25,12 +25,20 @@ impl Bench {
 
     /// Runs for some seconds, while `PORT` is in this state and all else is closed. Returns the addresses that were tried.
     fn probe(&mut self, seconds: u32, port: Contact) -> Vec<String> {
+        self.probe_both(seconds, port, Closed)
+    }
+
+    fn probe_both(&mut self, seconds: u32, tcp: Contact, udp: Contact) -> Vec<String> {
         let mut tried = Vec::new();
         for _ in 0..seconds {
             self.now = self.now + SECOND;
             self.local.timer(self.now, &mut self.effects);
             for effect in std::mem::take(&mut self.effects) {
-                let Effect::Start { run, probe: Probe::Tcp { address, .. }, .. } = effect else { continue };
+                let (run, address, port) = match effect {
+                    Effect::Start { run, probe: Probe::Tcp { address, .. }, .. } => (run, address, tcp),
+                    Effect::Start { run, probe: Probe::Udp { address, .. }, .. } => (run, address, udp),
+                    _ => continue,
+                };
                 let outcome = match if address == PORT { port } else { Closed } {
                     Responds => Outcome::Connected,
                     contact => Outcome::Failure { cause: String::new(), contact },
@@ -103,6 +111,20 @@ fn a_port_that_is_closed_while_its_instance_passes_proves_nothing() {
     bench.probe(5, Responds);
     bench.probe(5, Closed);
     assert_eq!(bench.contact(), Some(Closed));
+}
+
+#[test]
+fn a_port_that_has_never_taken_tcp_is_tested_for_udp() {
+    let mut bench = Bench::with_instance(&json!({"TTL": "5s"}), &["web"]);
+    for (tcp, udp, contact) in [
+        (Closed, Responds, Responds),
+        (Closed, Closed, Closed),
+        (Responds, Closed, Responds),
+        (Closed, Responds, Closed),
+    ] {
+        bench.probe_both(10, tcp, udp);
+        assert_eq!(bench.contact(), Some(contact), "{tcp:?} {udp:?}");
+    }
 }
 
 #[test]

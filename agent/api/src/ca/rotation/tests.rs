@@ -112,3 +112,18 @@ fn a_root_is_refused_if_proxies_cannot_verify_its_leaves() {
         assert!(result.err().is_none_or(|error| matches!(error, RootError::Unverifiable(_))));
     }
 }
+
+#[test]
+fn a_root_for_agents_must_allow_their_names() {
+    for (domain, allows_agents) in [("localhost", true), ("consul", false)] {
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let permitted_subtrees = vec![rcgen::GeneralSubtree::DnsName(domain.to_owned())];
+        params.name_constraints = Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        let certificate = pem::certificate(params.self_signed(&key).expect("signed").der());
+        let config = json!({"RootCert": certificate, "PrivateKey": pem::wrapped("PRIVATE KEY", &key.serialize_der())});
+        let root = updated(&first_root(), &config, false).expect("fit for proxies").successor.expect("new").root;
+        assert_eq!(verify_trial_agent(&root, &root, root.not_before + 1).is_ok(), allows_agents);
+    }
+}

@@ -136,7 +136,7 @@ impl WireTrouble {
                 instances: instances(retained),
                 of: *of,
                 condition: Self::BELOW_MINIMUM.to_owned(),
-                remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
+                remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
                 ..Self::default()
             },
             Cause::Maintenance { service, reasons, instances: affected, of } => {
