@@ -254,10 +254,7 @@ impl Supervisor<'_, '_> {
             () = self.events.interrupt() => false,
         };
         if !is_closed {
-            let grace = format_duration(self.settings.grace);
-            tracing::warn!(
-                "exiting with open connections, which may have data that is not delivered; they may need more than -grace={grace}"
-            );
+            tracing::warn!("exiting with open connections, which may have data that is not delivered");
         }
     }
 

@@ -8,6 +8,7 @@ use super::endpoint::Endpoint;
 use crate::os::tcp;
 use futures_util::task::AtomicWaker;
 use lictor_base::sync::lock;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8};
@@ -40,15 +41,23 @@ impl Links {
     pub(super) fn sweep(&self, mut is_overdue: impl FnMut(&Arc<Endpoint>) -> bool) {
         let mut open = Vec::new();
         lock(&self.0).retain(|link| link.upgrade().map(|link| open.push(link)).is_some());
+        let mut removed = BTreeSet::new();
         for link in open {
             let age = |sweeps: u8| (sweeps > 0).then(|| sweeps.saturating_add(1));
             let is_silent =
                 link.silent_sweeps.fetch_update(Relaxed, Relaxed, age).is_ok_and(|sweeps| sweeps >= SILENT_SWEEPS);
-            let is_removed = link.instance.upgrade().is_some_and(|instance| is_overdue(&instance));
-            link.is_removed.fetch_or(is_removed, Relaxed);
-            if is_silent || is_removed {
+            let overdue = link.instance.upgrade().filter(&mut is_overdue);
+            if let Some(instance) = &overdue
+                && !link.is_removed.swap(true, Relaxed)
+            {
+                removed.insert(instance.address.to_string());
+            }
+            if is_silent || overdue.is_some() {
                 link.waker.wake();
             }
+        }
+        for instance in removed {
+            tracing::info!(%instance, "closing the connections to an instance that has left the list");
         }
     }
 }
