@@ -2,6 +2,7 @@
 
 use crate::arguments::SyntaxError;
 use crate::client::ClientError;
+use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -39,4 +40,11 @@ pub enum Error {
     Timeout(Duration),
     #[error("no running machine matches and has an address")]
     NoMatch,
+}
+
+impl Error {
+    /// Whether the credentials are valid, but lack a permission.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Denied { status, .. } if status.starts_with(StatusCode::FORBIDDEN.as_str()))
+    }
 }

@@ -201,6 +201,7 @@ async fn k8s_finds_pods_by_a_token_or_a_plugin() {
     let pod = json!({"status": {"phase": "Running", "podIP": setup.server.ip}});
     setup.cloud.serve(move |request| {
         let selects = request.path == "/api/v1/namespaces/infra/pods" && request.parameter("labelSelector") == "a=b,c";
+        let selects = selects && request.header("impersonate-user") != "guest";
         match (request.header("authorization"), request.parameter("continue").as_str()) {
             ("Bearer swordfish", "") if selects => {
                 (200, json!({"items": [], "metadata": {"continue": "2"}}).to_string())
@@ -227,6 +228,8 @@ async fn k8s_finds_pods_by_a_token_or_a_plugin() {
     setup.joins(entry, &[("KUBECONFIG", &kubeconfig(&plugin.to_string()))]).await;
     setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{}"))], "403 Forbidden (Forbidden)").await;
     setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{token: [swordfish"))], "not a valid kubeconfig file").await;
+    setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{auth-provider: {name: oidc}}"))], "has auth-provider").await;
+    setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{token: swordfish, as: guest}"))], "403 Forbidden").await;
     setup.logs(entry, &[], "found no Kubernetes cluster").await;
 }
 

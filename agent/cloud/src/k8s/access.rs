@@ -1,23 +1,69 @@
 //! Finds the API server and the credentials for it: in a kubeconfig file, or else in this pod.
 
-use super::kubeconfig::{Exec, Kubeconfig, User};
+use super::kubeconfig::{Cluster, Kubeconfig, User, given};
+use super::plugin::{self, Credentials};
 use crate::Error;
-use crate::client::Settings;
+use crate::api::{self, Api};
+use crate::client::{Client, ClientError, Settings};
 use crate::system::{self, variable};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
-use serde_json::json;
+use bytes::Bytes;
+use http::{HeaderValue, Request};
 use std::path::{Path, PathBuf};
-use tokio::process::Command;
 
 /// Where the kubelet mounts a pod's service account.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 pub(super) struct ClusterAccess {
     pub(super) server: String,
-    pub(super) settings: Settings,
-    pub(super) token: Option<String>,
+    /// The name in the server's certificate, if it is not the server's own.
+    tls_name: Option<String>,
+    settings: Settings,
+    headers: Vec<(&'static str, String)>,
+}
+
+/// A client with the credentials that were valid at its creation.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    base: String,
+    headers: Vec<(&'static str, String)>,
+}
+
+impl ClusterAccess {
+    pub(super) async fn connect(self) -> Result<Connection, Error> {
+        let Self { server, tls_name, mut settings, headers } = self;
+        let mut url = api::url(&server, &[], &[])?;
+        if let Some(name) = tls_name {
+            let host = url.host_str().zip(url.port_or_known_default()).ok_or(ClientError::Invalid)?;
+            let addresses = tokio::net::lookup_host(format!("{}:{}", host.0, host.1)).await;
+            let addresses = addresses.map_err(|error| ClientError::Connect(format!("{server}: {error}")))?;
+            if url.set_host(Some(&name)).is_err() || url.domain().is_none() {
+                return Err(Error::Kubeconfig("has a tls-server-name that is no DNS name"));
+            }
+            settings.resolved = Some((name.to_lowercase(), addresses.collect()));
+        }
+        Ok(Connection { client: Client::new(&settings)?, base: url.into(), headers })
+    }
+}
+
+impl Connection {
+    pub(super) fn request(&self, path: &[&str], query: &[(&str, Option<&str>)]) -> Result<Request<Bytes>, Error> {
+        let mut request = api::get(&api::url(&self.base, path, query)?, None)?;
+        for (name, value) in &self.headers {
+            request.headers_mut().append(*name, HeaderValue::try_from(value).or(Err(ClientError::Invalid))?);
+        }
+        Ok(request)
+    }
+
+    /// The body of a successful response.
+    pub(super) async fn get(&self, api: Api, path: &[&str], query: &[(&str, Option<&str>)]) -> Result<Bytes, Error> {
+        let result = api.send(&self.client, self.request(path, query)?).await;
+        if matches!(&result, Err(error @ Error::Denied { .. }) if !error.is_forbidden()) {
+            plugin::forget().await;
+        }
+        result
+    }
 }
 
 pub(super) async fn find(kubeconfig: Option<&str>) -> Result<ClusterAccess, Error> {
@@ -39,7 +85,8 @@ pub(super) async fn find(kubeconfig: Option<&str>) -> Result<ClusterAccess, Erro
     Ok(ClusterAccess {
         server: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
         settings: Settings { ca: Some(system::read(&directory.join("ca.crt")).await?), ..Settings::default() },
-        token: Some(read_token(&directory.join("token")).await?),
+        tls_name: None,
+        headers: vec![("authorization", format!("Bearer {}", read_token(&directory.join("token")).await?))],
     })
 }
 
@@ -47,7 +94,7 @@ async fn configured(kubeconfig: &Kubeconfig) -> Result<ClusterAccess, Error> {
     let (cluster, user) = kubeconfig.current()?;
     let ca = pem(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
     let credentials = match user {
-        Some(user) => credentials(user, &cluster.server, ca.as_deref()).await?,
+        Some(user) => credentials(user, cluster, ca.as_deref()).await?,
         None => Credentials::default(),
     };
     let identity = credentials.client_certificate_data.zip(credentials.client_key_data);
@@ -57,56 +104,41 @@ async fn configured(kubeconfig: &Kubeconfig) -> Result<ClusterAccess, Error> {
         Settings { ca, identity, insecure: cluster.insecure_skip_tls_verify == Some(true), ..Settings::default() };
     Ok(ClusterAccess {
         server: cluster.server.clone(),
+        tls_name: given(&cluster.tls_server_name).map(str::to_owned),
         settings,
-        token: credentials.token.filter(|token| !token.is_empty()),
+        headers: user.map(|user| headers(user, given(&credentials.token))).unwrap_or_default(),
     })
 }
 
-/// The fields are those of an `ExecCredential`'s status; certificate and key are PEM.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Credentials {
-    token: Option<String>,
-    client_certificate_data: Option<String>,
-    client_key_data: Option<String>,
+fn headers(user: &User, token: Option<&str>) -> Vec<(&'static str, String)> {
+    let basic = |name| format!("Basic {}", STANDARD.encode(format!("{name}:{}", given(&user.password).unwrap_or(""))));
+    let authorization = token.map(|token| format!("Bearer {token}")).or_else(|| given(&user.username).map(basic));
+    let single = [
+        ("authorization", authorization.as_deref()),
+        ("impersonate-user", given(&user.r#as)),
+        ("impersonate-uid", given(&user.as_uid)),
+    ];
+    let groups = user.as_groups.iter().flatten().map(|group| ("impersonate-group", group.clone()));
+    single.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).chain(groups).collect()
 }
 
-async fn credentials(user: &User, server: &str, ca: Option<&str>) -> Result<Credentials, Error> {
-    if let Some(exec) = &user.exec {
-        return run(exec, server, ca).await;
-    }
+async fn credentials(user: &User, cluster: &Cluster, ca: Option<&str>) -> Result<Credentials, Error> {
     let token = match &user.token_file {
         Some(path) => Some(read_token(path).await?),
         None => user.token.clone(),
     };
-    Ok(Credentials {
+    let own = Credentials {
         token,
         client_certificate_data: pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())
             .await?,
         client_key_data: pem(user.client_key_data.as_deref(), user.client_key.as_deref()).await?,
-    })
-}
-
-/// Runs a credential plugin, such as `aws eks get-token`.
-async fn run(exec: &Exec, server: &str, ca: Option<&str>) -> Result<Credentials, Error> {
-    #[derive(Deserialize)]
-    struct ExecCredential {
-        status: Credentials,
-    }
-    let mut input = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
-    if exec.provide_cluster_info == Some(true) {
-        input["spec"]["cluster"] =
-            json!({"server": server, "certificate-authority-data": ca.map(|ca| STANDARD.encode(ca))});
-    }
-    let mut command = Command::new(&exec.command);
-    command.args(exec.args.iter().flatten()).env("KUBERNETES_EXEC_INFO", input.to_string());
-    command.envs(exec.env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
-    match serde_json::from_slice(&system::output(&mut command).await?) {
-        Ok(ExecCredential { status }) => Ok(status),
-        Err(_) => {
-            let program = exec.command.display().to_string();
-            Err(Error::Program { program, cause: "did not print an ExecCredential".to_owned() })
-        }
+        expiration_timestamp: None,
+    };
+    let has_own = [&own.token, &own.client_certificate_data, &user.username].into_iter().any(|it| given(it).is_some());
+    // As in kubectl, other credentials take precedence over a plugin.
+    match user.exec.as_ref().filter(|_| !has_own) {
+        Some(exec) => plugin::credentials(exec, cluster, ca).await,
+        None => Ok(own),
     }
 }
 

@@ -2,6 +2,9 @@
 
 use crate::{Error, system};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// One or more files. Where they disagree, the first takes precedence.
@@ -21,7 +24,7 @@ struct File {
 struct Named<T> {
     #[serde(default)]
     name: String,
-    #[serde(alias = "context", alias = "cluster", alias = "user")]
+    #[serde(alias = "context", alias = "cluster", alias = "user", alias = "extension")]
     value: Option<T>,
 }
 
@@ -39,6 +42,16 @@ pub(super) struct Cluster {
     pub(super) certificate_authority: Option<PathBuf>,
     pub(super) certificate_authority_data: Option<String>,
     pub(super) insecure_skip_tls_verify: Option<bool>,
+    pub(super) tls_server_name: Option<String>,
+    proxy_url: Option<String>,
+    extensions: Option<Vec<Named<Value>>>,
+}
+
+impl Cluster {
+    /// The settings that this cluster has for credential plugins.
+    pub(super) fn plugin_config(&self) -> Option<&Value> {
+        self.extensions.iter().flatten().find(|entry| entry.name == "client.authentication.k8s.io/exec")?.value.as_ref()
+    }
 }
 
 #[derive(Deserialize)]
@@ -51,10 +64,17 @@ pub(super) struct User {
     pub(super) client_certificate_data: Option<String>,
     pub(super) client_key: Option<PathBuf>,
     pub(super) client_key_data: Option<String>,
+    pub(super) username: Option<String>,
+    pub(super) password: Option<String>,
+    pub(super) r#as: Option<String>,
+    pub(super) as_uid: Option<String>,
+    pub(super) as_groups: Option<Vec<String>>,
+    as_user_extra: Option<BTreeMap<String, IgnoredAny>>,
+    auth_provider: Option<IgnoredAny>,
     pub(super) exec: Option<Exec>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize, PartialEq)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Exec {
     pub(super) api_version: String,
@@ -62,9 +82,10 @@ pub(super) struct Exec {
     pub(super) args: Option<Vec<String>>,
     pub(super) env: Option<Vec<Variable>>,
     pub(super) provide_cluster_info: Option<bool>,
+    interactive_mode: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, PartialEq)]
 pub(super) struct Variable {
     pub(super) name: String,
     pub(super) value: String,
@@ -94,12 +115,35 @@ impl Kubeconfig {
         let context = context.ok_or(Error::Kubeconfig("has no current context: run `kubectl config use-context`"))?;
         let cluster = self.find(&context.cluster, |file| &file.clusters);
         let cluster = cluster.ok_or(Error::Kubeconfig("lacks the cluster of its current context"))?;
-        Ok((cluster, context.user.as_ref().and_then(|user| self.find(user, |file| &file.users))))
+        let user = context.user.as_ref().and_then(|user| self.find(user, |file| &file.users));
+        unsupported(cluster, user).map_or(Ok((cluster, user)), |problem| Err(Error::Kubeconfig(problem)))
     }
 
     fn find<T>(&self, name: &str, list: fn(&File) -> &Option<Vec<Named<T>>>) -> Option<&T> {
         self.0.iter().flat_map(list).flatten().find(|entry| entry.name == name)?.value.as_ref()
     }
+}
+
+/// Ignoring one of these fields would send requests by another route, or with other permissions, than kubectl's.
+fn unsupported(cluster: &Cluster, user: Option<&User>) -> Option<&'static str> {
+    if given(&cluster.proxy_url).is_some() {
+        return Some("has proxy-url, which is not supported: remove it, and set HTTPS_PROXY");
+    }
+    let user = user?;
+    if user.auth_provider.is_some() {
+        Some("has auth-provider, which is not supported: use an exec plugin, such as kubelogin")
+    } else if user.as_user_extra.as_ref().is_some_and(|extra| !extra.is_empty()) {
+        Some("has as-user-extra, which is not supported: remove it")
+    } else if user.exec.as_ref().is_some_and(|exec| exec.interactive_mode.as_deref() == Some("Always")) {
+        Some("has a plugin that needs a terminal (interactiveMode: Always): use other credentials")
+    } else {
+        None
+    }
+}
+
+/// Templates write empty text for the fields that are unused.
+pub(super) fn given(field: &Option<String>) -> Option<&str> {
+    field.as_deref().filter(|text| !text.is_empty())
 }
 
 impl File {

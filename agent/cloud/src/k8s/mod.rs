@@ -2,6 +2,7 @@
 
 mod access;
 mod kubeconfig;
+mod plugin;
 pub(crate) mod pods;
 mod watch;
 

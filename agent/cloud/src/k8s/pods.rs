@@ -1,8 +1,7 @@
 //! `provider=k8s`: running, ready pods of one namespace.
 
 use super::{access, error_code};
-use crate::api::{self, Api, Page, pages};
-use crate::client::Client;
+use crate::api::{Api, Page, pages};
 use crate::{Arguments, Error};
 use lictor_base::boolean::parse_bool;
 use serde::Deserialize;
@@ -95,8 +94,7 @@ impl Pod {
 pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error> {
     let host_network = arguments.get("host_network").map_or(Some(false), parse_bool);
     let host_network = host_network.ok_or(Error::Argument("host_network must be true or false"))?;
-    let access = &access::find(arguments.get("kubeconfig")).await?;
-    let client = &Client::new(&access.settings)?;
+    let connection = &access::find(arguments.get("kubeconfig")).await?.connect().await?;
     let path = &["api", "v1", "namespaces", arguments.get("namespace").unwrap_or("default"), "pods"];
     pages(|token| async move {
         let query = [
@@ -105,7 +103,7 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
             ("limit", Some("250")),
             ("continue", token.as_deref()),
         ];
-        let list: PodList = API.get(client, &api::url(&access.server, path, &query)?, access.token.as_deref()).await?;
+        let list: PodList = API.decode(&connection.get(API, path, &query).await?)?;
         let items = list.items.iter().flatten().filter_map(|pod| pod.address(host_network)).collect();
         Ok(Page { items, next: list.metadata.r#continue })
     })

@@ -1,12 +1,11 @@
 //! Lists a collection, and then watches it from the version of the list.
 
-use super::access::{self, ClusterAccess};
+use super::access::{self, Connection};
 use super::error_code;
 use crate::Error;
-use crate::api::{self, Api};
-use crate::client::{Client, ClientError};
-use bytes::Bytes;
-use http::{Request, StatusCode};
+use crate::api::Api;
+use crate::client::ClientError;
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -14,7 +13,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch in all namespaces", error_code };
+const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch", error_code };
 /// Objects in a page, unless they are too large for one response.
 const PAGE_SIZE: usize = 200;
 const OBJECTS_MAX: usize = 200_000;
@@ -70,6 +69,7 @@ struct Object {
 struct Metadata {
     namespace: String,
     name: String,
+    uid: String,
     resource_version: String,
     r#continue: Option<String>,
 }
@@ -91,9 +91,16 @@ impl Cluster {
     /// # Errors
     /// [`Error`], also if the collection cannot be watched.
     pub async fn select<T>(&self, path: &str, fields: &str, decode: fn(&str) -> T) -> Result<BTreeMap<Key, T>, Error> {
-        let connection = self.connect(path).await?;
-        let (objects, version) = connection.list(Some(fields), decode).await?;
-        connection.open_watch(&version).await.map(|_| objects)
+        let collection = self.connect(path).await?;
+        let (objects, version) = collection.list(Some(fields), decode).await?;
+        collection.open_watch(&version).await.map(|_| objects)
+    }
+
+    /// The UID of one object, such as `api/v1/namespaces/kube-system`.
+    pub async fn uid(&self, path: &str) -> Result<String, Error> {
+        let Collection { connection, path } = self.connect(path).await?;
+        let Object { metadata, .. } = API.decode(&connection.get(API, &path, &[]).await?)?;
+        Ok(metadata.uid)
     }
 
     /// Reports the objects of a collection and their changes. Failures are reported too, and retried.
@@ -114,9 +121,9 @@ impl Cluster {
         decode: fn(&str) -> T,
         report: &impl Fn(Event<T>),
     ) -> Result<(), Error> {
-        let connection = self.connect(path).await?;
-        let (objects, mut version) = connection.list(None, decode).await?;
-        let mut response = connection.open_watch(&version).await?;
+        let collection = self.connect(path).await?;
+        let (objects, mut version) = collection.list(None, decode).await?;
+        let mut response = collection.open_watch(&version).await?;
         // Reported only after the watch has opened, so that credentials that may list but not watch fail consistently.
         report(Event::Listed(objects));
         let watches = async {
@@ -132,27 +139,21 @@ impl Cluster {
         timeout(LIST_INTERVAL, watches).await.unwrap_or(Ok(()))
     }
 
-    async fn connect<'a>(&self, path: &'a str) -> Result<Connection<'a>, Error> {
+    async fn connect<'a>(&self, path: &'a str) -> Result<Collection<'a>, Error> {
         let access = access::find(self.kubeconfig.as_deref()).await?;
         if access.server != self.server {
             return Err(Error::Kubeconfig("names another cluster than at the start: switch back, or restart"));
         }
-        Ok(Connection { client: Client::new(&access.settings)?, access, path })
+        Ok(Collection { connection: access.connect().await?, path: path.split('/').collect() })
     }
 }
 
-struct Connection<'a> {
-    access: ClusterAccess,
-    client: Client,
-    path: &'a str,
+struct Collection<'a> {
+    connection: Connection,
+    path: Vec<&'a str>,
 }
 
-impl Connection<'_> {
-    fn request(&self, query: &[(&str, Option<&str>)]) -> Result<Request<Bytes>, Error> {
-        let url = api::url(&self.access.server, &Vec::from_iter(self.path.split('/')), query)?;
-        Ok(api::get(&url, self.access.token.as_deref())?)
-    }
-
+impl Collection<'_> {
     /// The objects of all pages, and their version.
     async fn list<T>(&self, fields: Option<&str>, decode: fn(&str) -> T) -> Result<(BTreeMap<Key, T>, String), Error> {
         let mut objects = BTreeMap::new();
@@ -162,7 +163,7 @@ impl Connection<'_> {
         while count < OBJECTS_MAX {
             let limit = size.to_string();
             let query = [("fieldSelector", fields), ("limit", Some(&limit)), ("continue", token.as_deref())];
-            let body = match API.send(&self.client, self.request(&query)?).await {
+            let body = match self.connection.get(API, &self.path, &query).await {
                 Err(Error::Request { cause: ClientError::TooLarge(_), .. }) if size > 1 => {
                     size = size.div_ceil(4);
                     continue;
@@ -192,8 +193,8 @@ impl Connection<'_> {
             ("allowWatchBookmarks", "true"),
             ("timeoutSeconds", &seconds),
         ];
-        let request = self.request(&query.map(|(name, value)| (name, Some(value))))?;
-        let response = self.client.open(request, WATCH_TIMEOUT).await.map_err(failed)?;
+        let request = self.connection.request(&self.path, &query.map(|(name, value)| (name, Some(value))))?;
+        let response = self.connection.client.open(request, WATCH_TIMEOUT).await.map_err(failed)?;
         match response.status() {
             StatusCode::OK => Ok(Some(response)),
             StatusCode::GONE => Ok(None),

@@ -1,0 +1,91 @@
+//! Credential plugins, such as `aws eks get-token`.
+
+use super::kubeconfig::{Cluster, Exec};
+use crate::{Error, system};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::process::Command;
+use tokio::sync::Mutex;
+
+/// How long credentials must still be valid, so that a request arrives in time.
+const VALIDITY_MIN: Duration = Duration::from_secs(5);
+
+/// The last run. It stays locked during a run, so that concurrent requests share one.
+static CACHE: Mutex<Option<Run>> = Mutex::const_new(None);
+
+struct Run {
+    exec: Exec,
+    cluster: Value,
+    credentials: Credentials,
+}
+
+/// The fields are those of an `ExecCredential`'s status; certificate and key are PEM.
+#[derive(Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Credentials {
+    pub(super) token: Option<String>,
+    pub(super) client_certificate_data: Option<String>,
+    pub(super) client_key_data: Option<String>,
+    pub(super) expiration_timestamp: Option<String>,
+}
+
+impl Credentials {
+    /// Those without an expiry are valid until the API server refuses them.
+    #[expect(clippy::disallowed_methods, reason = "the expiry is by the wall clock, and plugins are not simulated")]
+    fn are_valid(&self) -> bool {
+        let deadline = SystemTime::now() + VALIDITY_MIN;
+        let is_later = |text: &str| OffsetDateTime::parse(text, &Rfc3339).is_ok_and(|expiry| expiry > deadline);
+        self.expiration_timestamp.as_deref().is_none_or(is_later)
+    }
+}
+
+/// Runs the plugin, unless its last credentials are still valid.
+pub(super) async fn credentials(exec: &Exec, cluster: &Cluster, ca: Option<&str>) -> Result<Credentials, Error> {
+    let cluster = json!({
+        "server": cluster.server, "certificate-authority-data": ca.map(|ca| STANDARD.encode(ca)),
+        "tls-server-name": cluster.tls_server_name, "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
+        "config": cluster.plugin_config(),
+    });
+    let mut cache = CACHE.lock().await;
+    match &*cache {
+        Some(last) if last.exec == *exec && last.cluster == cluster && last.credentials.are_valid() => {
+            Ok(last.credentials.clone())
+        }
+        _ => {
+            let credentials = run(exec, &cluster).await?;
+            *cache = Some(Run { exec: exec.clone(), cluster, credentials: credentials.clone() });
+            Ok(credentials)
+        }
+    }
+}
+
+/// Makes the next request run its plugin.
+pub(super) async fn forget() {
+    *CACHE.lock().await = None;
+}
+
+async fn run(exec: &Exec, cluster: &Value) -> Result<Credentials, Error> {
+    #[derive(Deserialize)]
+    struct ExecCredential {
+        status: Credentials,
+    }
+    let mut input = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
+    if exec.provide_cluster_info == Some(true) {
+        input["spec"]["cluster"] = cluster.clone();
+    }
+    let mut command = Command::new(&exec.command);
+    command.args(exec.args.iter().flatten()).env("KUBERNETES_EXEC_INFO", input.to_string());
+    command.envs(exec.env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
+    match serde_json::from_slice(&system::output(&mut command).await?) {
+        Ok(ExecCredential { status }) => Ok(status),
+        Err(_) => {
+            let program = exec.command.display().to_string();
+            Err(Error::Program { program, cause: "did not print an ExecCredential".to_owned() })
+        }
+    }
+}
