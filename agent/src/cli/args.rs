@@ -2,6 +2,7 @@
 
 use super::verb::CommandError;
 use clap::{Arg, ArgAction, ArgMatches};
+use std::net::SocketAddr;
 
 /// A flag that takes a value.
 pub(crate) fn text(name: &'static str, value: &'static str, help: &'static str) -> Arg {
@@ -33,4 +34,11 @@ pub(crate) fn required(matches: &ArgMatches, name: &str) -> Result<String, Comma
 /// The positional arguments. Commands check their number themselves, so that the errors are Consul's.
 pub(crate) fn operands(value: &'static str, help: &'static str) -> Arg {
     Arg::new("operands").value_name(value).help(help).action(ArgAction::Append)
+}
+
+/// `IP:PORT`, or a port on loopback. An IPv6 address needs no brackets, since Kubernetes inserts it without.
+pub(crate) fn listen_address(text: &str) -> Option<SocketAddr> {
+    let (ip, port) = text.rsplit_once(':').unwrap_or(("127.0.0.1", text));
+    let address = text.parse().ok().or_else(|| Some(SocketAddr::new(ip.parse().ok()?, port.parse().ok()?)));
+    address.filter(|address| address.port() != 0)
 }

@@ -9,4 +9,6 @@ pub mod linger;
 pub mod listener;
 pub(crate) mod lookup;
 pub mod mdns;
+#[doc(hidden)]
+pub mod metrics_port;
 pub mod sockets;

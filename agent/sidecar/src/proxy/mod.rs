@@ -34,12 +34,8 @@ use crate::upstream::Upstream;
 use crate::{failover, metrics};
 use arc_swap::ArcSwap;
 use body::Body;
-use http::{Request, Response, StatusCode};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use lictor_runtime::net::listener::next_client;
+use http::{Response, StatusCode};
+use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock;
 use router::DirectRouter;
 use std::collections::HashMap;
@@ -193,19 +189,9 @@ async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
     }
 }
 
-async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>) {
-    loop {
-        let (client, _) = next_client(|| listener.accept()).await;
-        let registry = Arc::clone(&registry);
-        let service = service_fn(move |request: Request<Incoming>| {
-            std::future::ready(Ok::<_, Infallible>(match request.uri().path() {
-                "/metrics" => text(StatusCode::OK, "text/plain; version=0.0.4", metrics::render(&registry.load())),
-                _ => text(StatusCode::NOT_FOUND, "text/plain", "the metrics are at /metrics\n".to_owned()),
-            }))
-        });
-        // With a timer, hyper closes connections that send no request for 30 s.
-        tokio::spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(client), service));
-    }
+async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>) -> Infallible {
+    let page = move |path: &str| (path == "/metrics").then(|| (StatusCode::OK, metrics::render(&registry.load())));
+    metrics_port::serve(&listener, page).await
 }
 
 fn text(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {

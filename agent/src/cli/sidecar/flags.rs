@@ -15,7 +15,7 @@ use lictor_sidecar::{
     ConnectOptions, Definition, MeshProxy, Options, Protocol, ServiceOptions, Settings, Timer, UpstreamSpec,
 };
 use serde_json::{Map, Value};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::num::{NonZeroU16, NonZeroUsize};
 use std::time::Duration;
 
@@ -289,10 +289,7 @@ impl Flags<'_> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
         })?;
-        let metrics = self.parsed("metrics", "write PORT or IP:PORT", |text| {
-            let on_loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-            text.parse().map(on_loopback).or_else(|_| text.parse()).ok().filter(|address| address.port() != 0)
-        })?;
+        let metrics = self.parsed("metrics", "write PORT or IP:PORT", crate::cli::args::listen_address)?;
         Ok(Settings {
             command: Vec::new(),
             restart_on_failure: false,
