@@ -1,6 +1,7 @@
 //! Reads and writes the sync's node.
 
 use super::Settings;
+use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
 use super::objects::nullable;
@@ -12,8 +13,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 pub(super) const SESSION_NAME: &str = "lictor sync kubernetes";
-/// The key in the node's meta that names its cluster.
-const CLUSTER: &str = "external-k8s-cluster";
 /// The ID of the check that passes while a sync has a session.
 const SESSION_CHECK: &str = "kubernetes-sync";
 
@@ -28,6 +27,11 @@ pub(super) enum CatalogError {
          if that cluster is gone"
     )]
     OtherCluster(String),
+    #[error(
+        "the node {0} belongs to a Kubernetes cluster that this sync cannot compare with its own: allow it to get the \
+         namespace kube-system and to watch the services of default, or choose another -node-name"
+    )]
+    UnknownCluster(String),
     #[error("the node {0} was removed, or the token may not read it")]
     NoNode(String),
     #[error("the node cannot be written: {0}")]
@@ -76,7 +80,8 @@ pub(super) struct Catalog<'a> {
 
 impl Catalog<'_> {
     /// Creates the node, or takes it over from consul-k8s, unless it belongs to another cluster.
-    pub(super) async fn claim(self, cluster: Option<&str>) -> Result<(), CatalogError> {
+    /// `former` is an ID that `cluster` is known to have had.
+    pub(super) async fn claim(self, cluster: &ClusterId, former: &ClusterId) -> Result<(), CatalogError> {
         let name = &self.settings.node;
         let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("catalog/node-services").await?;
         let found = found.and_then(|found| found.node);
@@ -86,11 +91,14 @@ impl Catalog<'_> {
         if node["Meta"][SOURCE.0] != SOURCE.1 {
             return Err(CatalogError::ForeignNode(name.clone()));
         }
-        match (node["Meta"][CLUSTER].as_str(), cluster) {
-            (Some(owner), _) if Some(owner) != cluster => return Err(CatalogError::OtherCluster(name.clone())),
-            (None, Some(cluster)) => node["Meta"][CLUSTER] = cluster.into(),
-            _ if is_new => {}
-            _ => return Ok(()),
+        let owner = ClusterId::from_meta(&node["Meta"]);
+        match cluster.matches(&owner).max(former.matches(&owner)) {
+            Some(true) => cluster.write_to(&mut node["Meta"]),
+            Some(false) => return Err(CatalogError::OtherCluster(name.clone())),
+            None => return Err(CatalogError::UnknownCluster(name.clone())),
+        }
+        if !is_new && ClusterId::from_meta(&node["Meta"]) == owner {
+            return Ok(());
         }
         self.write_one(json!({"Node": {"Verb": "cas", "Node": node}}).to_string()).await
     }

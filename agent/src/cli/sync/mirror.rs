@@ -1,5 +1,6 @@
 //! The instances that the node should have, those that it has, and the operations that remove the difference.
 
+use super::annotations::AnnotationError;
 use super::instances::{Instance, Registration, ServiceError, Skip};
 use lictor_cloud::k8s::Key;
 use serde::Deserialize;
@@ -50,6 +51,9 @@ pub(super) struct Mirror {
     wanted: BTreeMap<Id, Vec<(Key, Instance)>>,
     ids: BTreeMap<Key, Vec<Id>>,
     skipped: BTreeMap<Key, Skip>,
+    ignored: BTreeMap<Key, Vec<AnnotationError>>,
+    /// The namespaces that cannot be read, and why. Their instances stay.
+    unknown: BTreeMap<String, String>,
     stored: BTreeMap<Id, Row>,
     /// What may differ. Deletions (`true`) come last, so that a service is not empty in between.
     pending: BTreeSet<(bool, Id)>,
@@ -96,6 +100,19 @@ impl Mirror {
         }
         changed.extend(former.into_keys());
         self.mark(changed);
+    }
+
+    pub(super) fn set_ignored(&mut self, key: &Key, errors: Vec<AnnotationError>) {
+        self.ignored.remove(key);
+        self.ignored.extend((!errors.is_empty()).then(|| (key.clone(), errors)));
+    }
+
+    pub(super) fn set_unknown(&mut self, namespaces: BTreeMap<String, String>) {
+        let former = std::mem::replace(&mut self.unknown, namespaces);
+        if !former.keys().eq(self.unknown.keys()) {
+            let rows = self.stored.values().filter(|row| former.contains_key(&row.owner.0));
+            self.mark(rows.map(|row| row.id.clone()).collect());
+        }
     }
 
     fn mark(&mut self, ids: Vec<Id>) {
@@ -150,12 +167,19 @@ impl Mirror {
         }
     }
 
-    /// One for each Service that is not as it should be.
+    /// What is not as it should be, the most severe first.
     pub(super) fn problems(&self) -> Vec<String> {
         let refused = self.refusals.values().map(|(key, error)| (key, error as &dyn std::fmt::Display));
-        let all: BTreeMap<_, _> =
+        let failed: BTreeMap<_, _> =
             refused.chain(self.skipped.iter().map(|(key, skip)| (key, &skip.error as _))).collect();
-        all.into_iter().map(|((namespace, name), error)| format!("Service {namespace}/{name}: {error}")).collect()
+        let ignored = self.ignored.iter().flat_map(|(key, errors)| errors.iter().map(move |error| (key, error as _)));
+        let services = failed.into_iter().chain(ignored);
+        let services = services.map(|((namespace, name), error)| format!("Service {namespace}/{name}: {error}"));
+        self.unknown
+            .iter()
+            .map(|(namespace, error)| format!("namespace {namespace}: {error}"))
+            .chain(services)
+            .collect()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -182,7 +206,7 @@ impl Mirror {
         for (check, passes) in row.checks.iter().filter(|new| is_new || !stored.contains(new)) {
             let (status, output) = match passes {
                 true => ("passing", "Kubernetes health checks passing"),
-                false => ("critical", "The pod is not ready, or is terminating"),
+                false => ("critical", "No ready pod serves this address"),
             };
             let check = json!({
                 "Node": self.node, "CheckID": check, "Name": "Kubernetes Readiness Check", "Type": CHECK_TYPE,
@@ -194,7 +218,7 @@ impl Mirror {
     }
 
     fn deletion(&self, id: &Id) -> Option<Change> {
-        let row = self.stored.get(id)?;
+        let row = self.stored.get(id).filter(|row| !self.unknown.contains_key(&row.owner.0))?;
         let mut skipped = self.skipped.range(&row.owner..).take_while(|(key, _)| is_of(row, key));
         let may_serve = |skip: &Skip| match (&skip.serving, &skip.error) {
             (Some(serving), _) => serving.contains(&row.address),

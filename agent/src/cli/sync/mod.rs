@@ -1,9 +1,12 @@
 //! `sync kubernetes`: keeps the Services of one cluster on one node of the catalog.
 //!
 //! [`runner`] holds the node's lock and feeds watches into a [`source::Source`]. [`instances`] converts each changed
-//! Service, [`mirror::Mirror`] computes the differences, and [`catalog`] writes them. Only `runner` and `catalog` do I/O.
+//! Service, [`mirror::Mirror`] computes the differences, and [`catalog`] writes them. Only `runner`, `cluster` and
+//! `catalog` do I/O.
 
+mod annotations;
 mod catalog;
+mod cluster;
 mod instances;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
@@ -11,10 +14,11 @@ mod mirror;
 mod objects;
 mod runner;
 mod source;
+mod status;
 #[cfg(test)]
 mod tests;
 
-use super::args::{flag_value, flag_values, is_on, required, text, texts};
+use super::args::{flag_value, flag_values, is_on, listen_address, required, text, texts};
 use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -22,6 +26,7 @@ use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
 use lictor_runtime::os::signals;
 use lictor_runtime::telemetry::log;
+use std::net::SocketAddr;
 
 pub(super) fn arguments(command: Command) -> Command {
     client::options(command.args([
@@ -37,6 +42,7 @@ pub(super) fn arguments(command: Command) -> Command {
         switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
         text("tag", "TAG", "Tag of all instances").default_value("k8s"),
         switch("critical-when-stopped", "Make all instances critical while no sync runs"),
+        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
         text("log-level", "LEVEL", "trace, debug, info, warn or error").default_value("info"),
         switch("log-json", "Write the log as JSON"),
     ]))
@@ -53,6 +59,7 @@ struct Settings {
     no_suffix: bool,
     tag: String,
     critical_when_stopped: bool,
+    metrics: Option<SocketAddr>,
 }
 
 impl Settings {
@@ -73,6 +80,9 @@ fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, CommandEr
 }
 
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let metrics = |text: String| {
+        listen_address(&text).ok_or_else(|| CommandError::Usage(format!("-metrics: {text:?} is not PORT or IP:PORT")))
+    };
     let settings = Settings {
         kubeconfig: flag_value(matches, "kubeconfig"),
         node: required(matches, "node-name")?.to_lowercase(),
@@ -82,6 +92,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         no_suffix: is_on(matches, "no-namespace-suffix"),
         tag: required(matches, "tag")?,
         critical_when_stopped: is_on(matches, "critical-when-stopped"),
+        metrics: flag_value(matches, "metrics").map(metrics).transpose()?,
     };
     let level = LogLevel::named(&required(matches, "log-level")?)
         .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;

@@ -146,10 +146,21 @@ pub(super) struct Reference {
     pub(super) name: String,
 }
 
-/// The address of a Node: its external one, or else its internal one.
-pub(super) fn node_address(json: &str) -> Option<String> {
-    let node: serde_json::Value = decode(json).ok()?;
-    let addresses = node["status"]["addresses"].as_array()?;
-    let of_type = |kind: &str| addresses.iter().find(|address| address["type"] == kind)?["address"].as_str();
-    of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(str::to_owned)
+#[derive(PartialEq)]
+pub(super) struct Node {
+    /// Its external one, or else its internal one.
+    pub(super) address: Option<String>,
+    pub(super) region: String,
+}
+
+impl Node {
+    pub(super) fn decode(json: &str) -> Self {
+        let node: serde_json::Value = decode(json).unwrap_or_default();
+        let addresses = node["status"]["addresses"].as_array();
+        let of_type = |kind: &str| addresses?.iter().find(|address| address["type"] == kind)?["address"].as_str();
+        Self {
+            address: of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(str::to_owned),
+            region: node["metadata"]["labels"]["topology.kubernetes.io/region"].as_str().unwrap_or("").to_owned(),
+        }
+    }
 }

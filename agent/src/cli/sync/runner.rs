@@ -5,28 +5,31 @@
 
 use super::Settings;
 use super::catalog::{Catalog, CatalogError, SESSION_NAME};
+use super::cluster::{self, ClusterId, NODES, ReadError};
 use super::mirror::Mirror;
-use super::objects::{Slice, decode, node_address};
-use super::source::{Source, cluster_id};
+use super::objects::{Node, Slice, decode};
+use super::source::Source;
+use super::status::Status;
 use crate::cli::client::Client;
 use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
 use crate::cli::verb::CommandError;
+use futures_util::future::select_all;
 use lictor_api::conditions::SYNC_PREFIX;
 use lictor_base::time::Instant;
 use lictor_cloud::k8s::Cluster;
+use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock::now;
 use lictor_runtime::os::signals::{Signal, Signals};
 use serde_json::json;
 use std::cell::RefCell;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-const SERVICES: &str = "api/v1/services";
-const SLICES: &str = "apis/discovery.k8s.io/v1/endpointslices";
-const NODES: &str = "api/v1/nodes";
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const SESSION_DELAY: Duration = Duration::from_secs(3);
 /// Failed requests in a row, a second apart, after which the lock counts as lost.
@@ -41,8 +44,8 @@ const FILTERED: &str = "the token may not read some services of the node, so the
 
 #[derive(Debug, thiserror::Error)]
 enum SyncError {
-    #[error("cannot watch {0}: {1}")]
-    List(&'static str, lictor_cloud::Error),
+    #[error(transparent)]
+    Read(#[from] ReadError),
     #[error("{0}")]
     Watch(String),
     #[error(transparent)]
@@ -51,12 +54,21 @@ enum SyncError {
     Lock(#[from] LockError),
 }
 
+impl SyncError {
+    /// Whether the node is not this sync's to write.
+    const fn is_final(&self) -> bool {
+        use CatalogError::{ForeignNode, OtherCluster, UnknownCluster};
+        matches!(self, Self::Catalog(ForeignNode(_) | OtherCluster(_) | UnknownCluster(_)))
+    }
+}
+
 struct Runner<'a> {
     catalog: Catalog<'a>,
     cluster: Cluster,
     /// The value of the lock.
     reported: RefCell<Vec<u8>>,
     logged: RefCell<Vec<String>>,
+    status: Arc<Status>,
 }
 
 /// Returns after a signal, or if the node is not this cluster's.
@@ -65,11 +77,21 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
     let cluster =
         Cluster::find(settings.kubeconfig.clone()).await.map_err(|error| CommandError::Refused(error.to_string()))?;
     let catalog = Catalog { client, settings, sequencer: None };
-    let runner = Runner { catalog, cluster, reported: RefCell::default(), logged: RefCell::default() };
+    let status = Arc::<Status>::default();
+    if let Some(address) = settings.metrics {
+        let listener = TcpListener::bind(address).await.map_err(|error| {
+            CommandError::Refused(format!("cannot listen on {address}: {error}; choose another -metrics"))
+        })?;
+        let status = Arc::clone(&status);
+        tokio::spawn(async move { metrics_port::serve(&listener, move |path| status.page(path)).await });
+    }
+    let runner = Runner { catalog, cluster, reported: RefCell::default(), logged: RefCell::default(), status };
     while let Err(error) = runner.attempt(&mut stop).await {
-        if matches!(error, SyncError::Catalog(CatalogError::ForeignNode(_) | CatalogError::OtherCluster(_))) {
+        if error.is_final() {
             return Err(CommandError::Refused(error.to_string()));
         }
+        runner.status.reset();
+        runner.status.failures.increment();
         runner.log(vec![error.to_string()]);
         if timeout(SESSION_DELAY, stop.next()).await.is_ok() {
             break;
@@ -82,7 +104,7 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
 impl<'a> Runner<'a> {
     /// One session. It ends without an error only by a signal.
     async fn attempt(&self, stop: &mut Signals) -> Result<(), SyncError> {
-        let (mut holder, lease, cluster) = tokio::select! {
+        let (mut holder, lease) = tokio::select! {
             _ = stop.next() => return Ok(()),
             session = self.open_session() => session?,
         };
@@ -90,7 +112,7 @@ impl<'a> Runner<'a> {
             biased;
             _ = stop.next() => Ok(()),
             error = holder.keep_alive(lease) => Err(error.into()),
-            Err(error) = self.hold(&holder, cluster.as_deref()) => Err(error),
+            Err(error) = self.hold(&holder) => Err(error),
         };
         holder.retries = 0;
         if let Err(error) = holder.release().await {
@@ -99,33 +121,39 @@ impl<'a> Runner<'a> {
         result
     }
 
-    /// Only a sync that can read Kubernetes contends. Also returns the ID of its cluster.
-    async fn open_session(&self) -> Result<(LockHolder<'a>, SessionLease, Option<String>), SyncError> {
-        const OWN: &str = "metadata.namespace=default,metadata.name=kubernetes";
-        let Catalog { client, settings: Settings { node, .. }, .. } = self.catalog;
-        let services = self.cluster.select(SERVICES, OWN, decode).await;
-        let services = services.map_err(|error| SyncError::List("services", error))?;
-        self.cluster.select(SLICES, OWN, |_| ()).await.map_err(|error| SyncError::List("endpointslices", error))?;
+    /// Only a sync that can read Kubernetes contends.
+    async fn open_session(&self) -> Result<(LockHolder<'a>, SessionLease), SyncError> {
+        let Catalog { client, settings, .. } = self.catalog;
+        let node = &settings.node;
+        cluster::scopes(&self.cluster, settings).await?;
+        let id = ClusterId::read(&self.cluster).await?;
+        if !id.is_lasting() {
+            tracing::info!("the cluster has no lasting ID: for one, allow the sync to get the namespace kube-system");
+        }
         self.reload_token().await;
-        self.catalog.claim(cluster_id(&services)).await?;
+        self.catalog.claim(&id, &id).await?;
         // On its own node, the session survives the agent that it was created at. Writes are fenced, and need no delay.
         let session = json!({"Name": SESSION_NAME, "Node": node, "NodeChecks": [], "LockDelay": "1ms"});
         let slots = |session| Slots::with_value(&format!("{SYNC_PREFIX}{node}"), session);
-        let (holder, lease) = LockHolder::start(client, slots, session, LOCK_RETRIES).await.map_err(LockError::from)?;
-        Ok((holder, lease, cluster_id(&services).map(str::to_owned)))
+        Ok(LockHolder::start(client, slots, session, LOCK_RETRIES).await.map_err(LockError::from)?)
     }
 
-    async fn hold(&self, holder: &LockHolder<'_>, cluster: Option<&str>) -> Result<Infallible, SyncError> {
+    async fn hold(&self, holder: &LockHolder<'_>) -> Result<Infallible, SyncError> {
+        self.status.ready.set(true);
         let observe = |value: &[u8]| value.clone_into(&mut self.reported.borrow_mut());
         tracing::info!(node = self.catalog.settings.node, "waiting for the lock");
         let sequencer = holder.acquire(observe).await?;
         tracing::info!("acquired the lock");
-        let watches = Watches::default();
+        self.status.active.set(true);
+        let scopes = cluster::scopes(&self.cluster, self.catalog.settings).await?;
+        let source = Source::new(scopes.clone(), cluster::may_read_nodes(&self.cluster).await);
+        let watches = Watches { source: source.into(), changed: Notify::new(), needs_nodes: Notify::new() };
         let writer = Writer {
             runner: self,
             holder,
             catalog: Catalog { sequencer: Some(&sequencer), ..self.catalog },
-            cluster,
+            cluster: ClusterId::default(),
+            identified_lists: 0,
             mirror: Mirror::new(&self.catalog.settings.node),
             next_refresh: now(),
             is_filtered: false,
@@ -136,7 +164,7 @@ impl<'a> Runner<'a> {
         tokio::select! {
             error = holder.lost(observe) => Err(error.into()),
             error = writer.run(&watches) => Err(error),
-            never = watches.run(&self.cluster) => Ok(never),
+            never = watches.run(&self.cluster, &scopes) => Ok(never),
         }
     }
 
@@ -156,27 +184,31 @@ impl<'a> Runner<'a> {
     }
 }
 
-#[derive(Default)]
 struct Watches {
     source: RefCell<Source>,
     changed: Notify,
-    /// Only `NodePort` Services need the permission to read Nodes.
     needs_nodes: Notify,
 }
 
 impl Watches {
-    async fn run(&self, cluster: &Cluster) -> Infallible {
+    async fn run(&self, cluster: &Cluster, scopes: &[String]) -> Infallible {
         let source = || {
             self.changed.notify_one();
             self.source.borrow_mut()
         };
         let nodes = async {
             self.needs_nodes.notified().await;
-            cluster.watch(NODES, node_address, |event| source().apply_node(event)).await
+            cluster.watch(NODES, Node::decode, |event| source().apply_node(event)).await
+        };
+        let watch = async |scope: &String| {
+            let (services, slices) = (cluster::services(scope), cluster::slices(scope));
+            tokio::select! {
+                never = cluster.watch(&services, decode, |event| source().apply_service(scope, event)) => never,
+                never = cluster.watch(&slices, Slice::decode, |event| source().apply_slice(scope, event)) => never,
+            }
         };
         tokio::select! {
-            never = cluster.watch(SERVICES, decode, |event| source().apply_service(event)) => never,
-            never = cluster.watch(SLICES, Slice::decode, |event| source().apply_slice(event)) => never,
+            (never, ..) = select_all(scopes.iter().map(|scope| Box::pin(watch(scope)))) => never,
             never = nodes => never,
         }
     }
@@ -187,7 +219,9 @@ struct Writer<'a> {
     runner: &'a Runner<'a>,
     holder: &'a LockHolder<'a>,
     catalog: Catalog<'a>,
-    cluster: Option<&'a str>,
+    cluster: ClusterId,
+    /// The number of lists that are known to be of that cluster.
+    identified_lists: u64,
     mirror: Mirror,
     next_refresh: Instant,
     is_filtered: bool,
@@ -204,9 +238,11 @@ impl Writer<'_> {
             let Err(error) = self.step(watches).await else { continue };
             self.next_refresh = now();
             self.is_current = false;
+            self.runner.status.ready.set(false);
+            self.runner.status.failures.increment();
             self.runner.log(vec![error.to_string()]);
             // A standby that cannot list Kubernetes has the same outage as its predecessor, and gives up at once.
-            let is_hopeless = !self.has_listed && matches!(error, SyncError::Watch(_));
+            let is_hopeless = error.is_final() || (!self.has_listed && matches!(error, SyncError::Watch(_)));
             if is_hopeless || now().since(*self.failing_since.get_or_insert_with(now)) > FAILURE_MAX {
                 // If this fails too, the free lock is the report.
                 let _ = timeout(SESSION_DELAY, self.report(vec![error.to_string()])).await;
@@ -222,6 +258,9 @@ impl Writer<'_> {
             watches.changed.notified().await;
             return Ok(());
         }
+        if self.identify(watches).await? {
+            return Ok(());
+        }
         if now() >= self.next_refresh {
             self.runner.reload_token().await;
             let (rows, is_filtered) = self.catalog.refresh().await?;
@@ -234,7 +273,10 @@ impl Writer<'_> {
         if batch.is_empty() {
             let mut problems = self.mirror.problems();
             problems.extend(self.is_filtered.then(|| FILTERED.to_owned()));
+            self.runner.status.problems.set(problems.len());
+            self.runner.status.instances.set(self.mirror.len());
             self.report(problems).await?;
+            self.runner.status.ready.set(true);
             if !std::mem::replace(&mut self.is_current, true) {
                 tracing::info!(instances = self.mirror.len(), "the catalog is up to date");
             }
@@ -242,11 +284,34 @@ impl Writer<'_> {
         } else {
             let operations: Vec<_> = batch.iter().flat_map(|change| &change.operations).map(String::as_str).collect();
             let errors = self.catalog.write(&operations).await?;
+            self.runner.status.transactions.increment();
             tracing::debug!(operations = operations.len(), refused = errors.len(), "sent a transaction");
             self.mirror.complete(batch, &errors);
         }
         self.failing_since = None;
         Ok(())
+    }
+
+    /// Checks after each new list that the node is this cluster's. Returns whether that took a request.
+    async fn identify(&mut self, watches: &Watches) -> Result<bool, SyncError> {
+        let lists = watches.source.borrow().lists;
+        let own_service = watches.source.borrow().own_service().map(str::to_owned);
+        let mut id = self.cluster.clone();
+        if lists != self.identified_lists {
+            id = ClusterId::read(&self.runner.cluster).await?;
+            if id != self.cluster {
+                self.catalog.claim(&id, &id).await?;
+            }
+        } else if own_service.is_some() && own_service != id.service {
+            // One watch has seen both Services, so they are of the same cluster.
+            id.service = own_service;
+            self.catalog.claim(&id, &self.cluster).await?;
+        } else {
+            return Ok(false);
+        }
+        self.cluster = id;
+        self.identified_lists = lists;
+        Ok(true)
     }
 
     /// Returns whether every list is complete.
@@ -256,9 +321,6 @@ impl Writer<'_> {
         self.has_listed |= is_complete;
         if source.needs_nodes() {
             watches.needs_nodes.notify_one();
-        }
-        if is_complete && self.cluster.is_some() && source.cluster_id() != self.cluster {
-            return Err(CatalogError::OtherCluster(self.catalog.settings.node.clone()).into());
         }
         source.error().map_or(Ok(is_complete), |error| Err(SyncError::Watch(error.to_owned())))
     }

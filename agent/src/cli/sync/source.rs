@@ -1,87 +1,122 @@
 //! What the watches have reported, and which Services that has changed.
 
 use super::Settings;
-use super::instances::{convert, is_excluded};
+use super::annotations::Annotations;
+use super::instances::{Nodes, convert, is_excluded};
 use super::mirror::Mirror;
-use super::objects::{Decoded, Service, ServiceType, Slice};
+use super::objects::{Decoded, Node, Service, ServiceType, Slice};
 use lictor_cloud::k8s::{Event, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The scope of a watch that covers all namespaces. Every other scope is the name of one.
+pub(super) const ALL: &str = "";
+
+fn covers(scope: &str, (namespace, _): &Key) -> bool {
+    scope == ALL || scope == namespace
+}
+
 struct Collection<T> {
     objects: BTreeMap<Key, T>,
-    /// Whether `objects` is current, or why not; `None` before the first list.
-    state: Option<Result<(), String>>,
+    /// For each scope that has been listed or has failed: whether its objects are current, or why not.
+    states: BTreeMap<String, Result<(), String>>,
 }
 
 impl<T> Default for Collection<T> {
     fn default() -> Self {
-        Self { objects: BTreeMap::new(), state: None }
+        Self { objects: BTreeMap::new(), states: BTreeMap::new() }
     }
 }
 
 impl<T: PartialEq> Collection<T> {
     /// Calls `changed` with the old and the new version of each object that differs.
-    fn apply(&mut self, kind: &str, event: Event<T>, mut changed: impl FnMut(&Key, &T)) {
+    fn apply(&mut self, kind: &str, scope: &str, event: Event<T>, mut changed: impl FnMut(&Key, &T)) {
         match event {
-            Event::Listed(objects) => {
-                for (one, other) in [(&objects, &self.objects), (&self.objects, &objects)] {
+            Event::Listed(mut objects) => {
+                let former: BTreeMap<_, _> = self.objects.extract_if(.., |key, _| covers(scope, key)).collect();
+                for (one, other) in [(&objects, &former), (&former, &objects)] {
                     let different = one.iter().filter(|(key, object)| other.get(*key) != Some(object));
                     different.for_each(|(key, object)| changed(key, object));
                 }
-                *self = Self { objects, state: Some(Ok(())) };
+                self.objects.append(&mut objects);
+                self.states.insert(scope.to_owned(), Ok(()));
             }
             Event::Changed(key, new) if self.objects.get(&key) == new.as_ref() => {}
             Event::Changed(key, new) => {
                 self.objects.remove(&key).iter().chain(&new).for_each(|object| changed(&key, object));
                 self.objects.extend(new.map(|object| (key, object)));
             }
-            Event::Failed(error) => self.state = Some(Err(format!("cannot watch {kind}: {error}"))),
+            Event::Failed(error) => {
+                self.states.insert(scope.to_owned(), Err(format!("cannot watch {kind}: {error}")));
+            }
         }
     }
 
-    fn error(&self) -> Option<&str> {
-        self.state.as_ref()?.as_ref().err().map(String::as_str)
+    fn error(&self, scope: &str) -> Option<&str> {
+        self.states.get(scope)?.as_ref().err().map(String::as_str)
     }
 }
 
 #[derive(Default)]
 pub(super) struct Source {
+    /// Of the watches of Services and of slices.
+    scopes: Vec<String>,
+    may_read_nodes: bool,
     services: Collection<Decoded<Service>>,
     slices: Collection<Slice>,
-    nodes: Collection<Option<String>>,
+    nodes: Collection<Node>,
     /// The Services that need `nodes`, as of the last [`Self::update`].
     node_ports: BTreeSet<Key>,
     changed: BTreeSet<Key>,
+    /// How many lists have arrived. Any of them may be from a cluster that was rebuilt at the same address.
+    pub(super) lists: u64,
 }
 
 impl Source {
-    pub(super) fn apply_service(&mut self, event: Event<Decoded<Service>>) {
-        self.services.apply("services", event, |key, _| _ = self.changed.insert(key.clone()));
+    pub(super) fn new(scopes: Vec<String>, may_read_nodes: bool) -> Self {
+        Self { scopes, may_read_nodes, ..Self::default() }
     }
 
-    pub(super) fn apply_slice(&mut self, event: Event<Slice>) {
-        self.slices.apply("endpointslices", event, |key, slice| self.changed.extend(owner(key, slice)));
+    pub(super) fn apply_service(&mut self, scope: &str, event: Event<Decoded<Service>>) {
+        self.lists += u64::from(matches!(event, Event::Listed(_)));
+        self.services.apply("services", scope, event, |key, _| _ = self.changed.insert(key.clone()));
     }
 
-    pub(super) fn apply_node(&mut self, event: Event<Option<String>>) {
-        let mut has_changed = !matches!(event, Event::Changed(..));
-        self.nodes.apply("nodes", event, |_, _| has_changed = true);
-        if has_changed {
+    pub(super) fn apply_slice(&mut self, scope: &str, event: Event<Slice>) {
+        self.lists += u64::from(matches!(event, Event::Listed(_)));
+        self.slices.apply("endpointslices", scope, event, |key, slice| self.changed.extend(owner(key, slice)));
+    }
+
+    pub(super) fn apply_node(&mut self, event: Event<Node>) {
+        if !matches!(event, Event::Changed(..)) {
             self.changed.extend(self.node_ports.iter().cloned());
+        }
+        let mut names = BTreeSet::new();
+        self.nodes.apply("nodes", ALL, event, |(_, name), _| _ = names.insert(name.clone()));
+        for (key, slice) in self.slices.objects.iter().take_while(|_| !names.is_empty()) {
+            let mut endpoints = slice.content.iter().flat_map(|content| &content.endpoints);
+            if endpoints.any(|endpoint| names.contains(&endpoint.node_name)) {
+                self.changed.extend(owner(key, slice));
+            }
         }
     }
 
+    /// Without the permission, only `NodePort` Services miss the Nodes enough to report it.
     pub(super) fn needs_nodes(&self) -> bool {
-        !self.node_ports.is_empty()
+        self.may_read_nodes || !self.node_ports.is_empty()
     }
 
-    /// Why nothing is known. Unknown Nodes concern only some Services.
+    /// Why nothing is known. Unknown Nodes, or one of several namespaces, concern only some Services.
     pub(super) fn error(&self) -> Option<&str> {
-        self.services.error().or_else(|| self.slices.error())
+        self.scopes.iter().map(|scope| self.scope_error(scope)).reduce(Option::and)?
     }
 
-    pub(super) fn cluster_id(&self) -> Option<&str> {
-        cluster_id(&self.services.objects)
+    fn scope_error(&self, scope: &str) -> Option<&str> {
+        self.services.error(scope).or_else(|| self.slices.error(scope))
+    }
+
+    /// The UID of the API server's own Service.
+    pub(super) fn own_service(&self) -> Option<&str> {
+        own_service(&self.services.objects)
     }
 
     /// Gives the mirror the changed Services. Returns whether it may write: not until every list is complete.
@@ -95,11 +130,14 @@ impl Source {
                 _ => self.node_ports.remove(key),
             };
         }
-        let is_current = self.services.state == Some(Ok(())) && self.slices.state == Some(Ok(()));
-        if !is_current || (self.needs_nodes() && self.nodes.state.is_none()) {
+        let is_listed = [&self.services.states, &self.slices.states].iter().all(|all| all.len() == self.scopes.len());
+        if !is_listed || self.error().is_some() || (self.needs_nodes() && self.nodes.states.is_empty()) {
             return false;
         }
-        let changed = std::mem::take(&mut self.changed);
+        let failed = self.scopes.iter().filter_map(|scope| Some((scope.clone(), self.scope_error(scope)?.to_owned())));
+        let failed: BTreeMap<_, _> = failed.collect();
+        let changed: Vec<_> = self.changed.extract_if(.., |(namespace, _)| !failed.contains_key(namespace)).collect();
+        mirror.set_unknown(failed);
         let mut slices: BTreeMap<(&str, &str), Vec<_>> =
             changed.iter().map(|key| ((&*key.0, &*key.1), Vec::new())).collect();
         for ((namespace, _), slice) in self.slices.objects.iter().take_while(|_| !changed.is_empty()) {
@@ -107,11 +145,13 @@ impl Source {
                 list.push(&slice.content);
             }
         }
-        let nodes = self.nodes.error().map_or(Ok(&self.nodes.objects), Err);
+        let nodes = Nodes { objects: &self.nodes.objects, error: self.nodes.error(ALL) };
         for (key, slices) in changed.iter().zip(slices.values()) {
-            let converted =
-                self.services.objects.get(key).map(|service| convert(settings, key, service, slices, nodes));
+            let service = self.services.objects.get(key).filter(|_| settings.includes(&key.0));
+            let converted = service.map(|service| convert(settings, key, service, slices, nodes));
             mirror.set_service(key, converted.unwrap_or(Ok(Vec::new())));
+            let annotations = service.and_then(|service| Some(Annotations::of(settings, service.as_ref().ok()?)));
+            mirror.set_ignored(key, annotations.map(|annotations| annotations.errors).unwrap_or_default());
         }
         true
     }
@@ -121,7 +161,6 @@ fn owner((namespace, _): &Key, slice: &Slice) -> Option<Key> {
     Some((namespace.clone(), slice.service.clone()?))
 }
 
-/// The UID of the API server's own Service identifies a cluster, and reading it needs no further permission.
-pub(super) fn cluster_id(services: &BTreeMap<Key, Decoded<Service>>) -> Option<&str> {
+pub(super) fn own_service(services: &BTreeMap<Key, Decoded<Service>>) -> Option<&str> {
     Some(&services.get(&("default".to_owned(), "kubernetes".to_owned()))?.as_ref().ok()?.metadata.uid)
 }

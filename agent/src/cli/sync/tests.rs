@@ -1,8 +1,9 @@
 use super::Settings;
+use super::cluster::ClusterId;
 use super::instances::Registration;
 use super::mirror::{Mirror, Row};
-use super::objects::{Slice, decode, node_address};
-use super::source::Source;
+use super::objects::{Node, Slice, decode};
+use super::source::{ALL, Source};
 use lictor_base::rng::Rng;
 use lictor_cloud::Error;
 use lictor_cloud::k8s::{Event, Key};
@@ -42,9 +43,10 @@ fn slice(service: &str, pods: &[(u64, bool)]) -> Value {
 
 impl Fixture {
     fn listed() -> Self {
-        let mut fixture = Self { settings: Settings { tag: "k8s".into(), ..Settings::default() }, ..Self::default() };
-        fixture.source.apply_service(Event::Listed(BTreeMap::new()));
-        fixture.source.apply_slice(Event::Listed(BTreeMap::new()));
+        let settings = Settings { tag: "k8s".into(), ..Settings::default() };
+        let mut fixture = Self { settings, source: Source::new(vec![ALL.to_owned()], false), ..Self::default() };
+        fixture.source.apply_service(ALL, Event::Listed(BTreeMap::new()));
+        fixture.source.apply_slice(ALL, Event::Listed(BTreeMap::new()));
         fixture
     }
 
@@ -58,11 +60,12 @@ impl Fixture {
 
     /// Null deletes it.
     fn service(&mut self, name: &str, json: &Value) {
-        self.source.apply_service(Event::Changed(key(name), json.is_object().then(|| decode(&json.to_string()))));
+        self.source.apply_service(ALL, Event::Changed(key(name), json.is_object().then(|| decode(&json.to_string()))));
     }
 
     fn slice(&mut self, name: &str, json: &Value) {
-        self.source.apply_slice(Event::Changed(key(name), json.is_object().then(|| Slice::decode(&json.to_string()))));
+        self.source
+            .apply_slice(ALL, Event::Changed(key(name), json.is_object().then(|| Slice::decode(&json.to_string()))));
     }
 
     fn refresh(&mut self) {
@@ -127,13 +130,17 @@ fn an_instance_has_the_names_of_consul_k8s() {
     sync.service("web", &service("ClusterIP", &annotations));
     sync.slice("web-1", &slice("web", &[(1, true)]));
     sync.write();
+    let node = Node::decode(r#"{"metadata": {"labels": {"topology.kubernetes.io/region": "west"}}}"#);
+    sync.source.apply_node(Event::Changed((String::new(), "n1".to_owned()), Some(node)));
+    sync.write();
     let meta = json!({
         "external-source": "kubernetes", "external-k8s-ns": "shop", "external-k8s-service": "web", "team": "x",
         "external-k8s-ref-kind": "Pod", "external-k8s-ref-name": "pod1", "external-k8s-node-name": "n1",
         "external-k8s-topology-zone": "a", "port-http": "80", "port-admin": "90",
     });
     let expected = json!({"ID": "api-3f61a08756e5", "Service": "api", "Address": "10.0.0.1", "Port": 9090, "Meta": meta,
-        "Tags": ["k8s", "a,b", "c"], "Weights": {"Passing": 7, "Warning": 1}, "Locality": {"Zone": "a"}});
+        "Ports": [{"Name": "http", "Port": 8080, "Default": false}, {"Name": "admin", "Port": 9090, "Default": true}],
+        "Tags": ["k8s", "a,b", "c"], "Weights": {"Passing": 7, "Warning": 1}, "Locality": {"Region": "west", "Zone": "a"}});
     assert_eq!(Vec::from_iter(sync.services.into_values()), [expected]);
 }
 
@@ -147,7 +154,7 @@ fn the_type_of_a_service_decides_its_addresses() {
     assert_eq!(sync.instances(), pods, "until the nodes are listed");
     let addresses =
         json!([{"type": "InternalIP", "address": "10.1.0.1"}, {"type": "ExternalIP", "address": "192.0.2.1"}]);
-    let node = node_address(&json!({"status": {"addresses": addresses}}).to_string());
+    let node = Node::decode(&json!({"status": {"addresses": addresses}}).to_string());
     sync.source.apply_node(Event::Listed([((String::new(), "n1".to_owned()), node)].into()));
     assert_eq!(sync.instances(), ["192.0.2.1:30080 unchecked"]);
     sync.source.apply_node(Event::Failed(Error::NoMatch));
@@ -155,9 +162,14 @@ fn the_type_of_a_service_decides_its_addresses() {
     assert!(sync.mirror.problems()[0].contains("the nodes are unknown"));
     let mut balancer = service("LoadBalancer", &[]);
     sync.service("web", &balancer);
-    assert_eq!(sync.instances(), ["lb.example:80 unchecked"]);
+    assert_eq!(sync.instances(), ["lb.example:80 passing"]);
+    sync.slice("web-1", &slice("web", &[(1, false)]));
+    assert_eq!(sync.instances(), ["lb.example:80 critical"]);
     balancer["spec"]["externalIPs"] = json!(["192.0.2.7"]);
     sync.service("web", &balancer);
+    assert_eq!(sync.instances(), ["192.0.2.7:80 critical"]);
+    sync.slice("web-1", &Value::Null);
+    sync.slice("web-2", &Value::Null);
     assert_eq!(sync.instances(), ["192.0.2.7:80 unchecked"]);
     sync.service("web", &service("ClusterIP", &[("sync", "false"), ("port", "invalid")]));
     assert!(sync.instances().is_empty() && sync.mirror.problems().is_empty());
@@ -174,24 +186,59 @@ fn a_renamed_port_waits_for_its_slices() {
 
 #[test]
 fn nothing_is_deleted_until_every_list_is_complete() {
-    let mut sync = Fixture { source: Source::default(), mirror: Mirror::default(), ..Fixture::with_web() };
+    let source = Source::new(vec![ALL.to_owned()], false);
+    let mut sync = Fixture { source, mirror: Mirror::default(), ..Fixture::with_web() };
     sync.refresh();
-    sync.source.apply_service(Event::Listed(BTreeMap::new()));
+    sync.source.apply_service(ALL, Event::Listed(BTreeMap::new()));
     assert_eq!(sync.instances().len(), 2);
-    sync.source.apply_slice(Event::Failed(Error::NoMatch));
+    sync.source.apply_slice(ALL, Event::Failed(Error::NoMatch));
     assert_eq!(sync.instances().len(), 2);
-    sync.source.apply_slice(Event::Listed(BTreeMap::new()));
+    sync.source.apply_slice(ALL, Event::Listed(BTreeMap::new()));
     assert_eq!(sync.instances().len(), 0);
 }
 
 #[test]
-fn a_malformed_service_keeps_only_the_instances_that_may_still_serve() {
+fn a_namespace_that_cannot_be_read_keeps_its_instances_and_stops_no_other() {
+    let source = Source::new(vec!["other".to_owned(), "shop".to_owned()], false);
+    let mut sync = Fixture { source, mirror: Mirror::default(), ..Fixture::with_web() };
+    sync.refresh();
+    for scope in ["other", "shop"] {
+        sync.source.apply_service(scope, Event::Listed(BTreeMap::new()));
+    }
+    sync.source.apply_slice("other", Event::Listed(BTreeMap::new()));
+    sync.source.apply_slice("shop", Event::Failed(Error::NoMatch));
+    assert!(sync.instances().len() == 2 && sync.source.error().is_none());
+    assert!(sync.mirror.problems()[0].starts_with("namespace shop: cannot watch endpointslices"));
+    sync.source.apply_slice("shop", Event::Listed(BTreeMap::new()));
+    assert!(sync.instances().is_empty() && sync.mirror.problems().is_empty());
+}
+
+#[test]
+fn a_cluster_is_known_by_its_namespace_or_else_by_its_service() {
+    let id = |(namespace, service): (Option<&str>, Option<&str>)| {
+        ClusterId::from_meta(&json!({"external-k8s-cluster-uid": namespace, "external-k8s-cluster": service}))
+    };
+    let (a, b) = (Some("a"), Some("b"));
+    for (own, owner, expected) in [
+        ((a, b), (a, a), Some(true)),
+        ((a, a), (b, a), Some(false)),
+        ((a, a), (None, a), Some(true)),
+        ((a, b), (None, a), Some(false)),
+        ((None, None), (None, None), Some(true)),
+        ((None, None), (a, a), None),
+    ] {
+        assert_eq!(id(own).matches(&id(owner)), expected, "{own:?} {owner:?}");
+    }
+}
+
+#[test]
+fn a_wrong_annotation_is_reported_and_its_default_applies() {
     for annotation in [("port", "none"), ("weight", "0"), ("name", "a b"), ("name", "Consul"), ("sync", "no")] {
         let mut sync = Fixture::with_web();
         sync.service("web", &service("ClusterIP", &[annotation]));
         assert!(sync.write().is_empty() && sync.mirror.problems()[0].contains(annotation.0));
-        sync.slice("web-1", &slice("web", &[(1, true), (2, false)]));
-        assert_eq!(sync.instances(), ["10.0.0.1:8080 passing"]);
+        sync.slice("web-1", &slice("web", &[(3, true)]));
+        assert_eq!(sync.instances(), ["10.0.0.3:8080 passing"]);
         sync.slice("web-1", &json!({"metadata": slice("web", &[])["metadata"], "endpoints": 1}));
         assert_eq!(sync.instances().len(), 1);
         sync.service("web", &Value::Null);

@@ -1,0 +1,113 @@
+//! Which Kubernetes cluster the sync reads, and what its credentials may read there.
+
+use super::Settings;
+use super::objects::decode;
+use super::source::{ALL, own_service};
+use lictor_cloud::Error;
+use lictor_cloud::k8s::Cluster;
+use serde_json::Value;
+
+pub(super) const NODES: &str = "api/v1/nodes";
+/// Selects the API server's own Service, and little else, so that a list costs nothing.
+const OWN: &str = "metadata.name=kubernetes";
+/// The keys of a [`ClusterId`] in the meta of the sync's node. Earlier releases know only the second.
+const NAMESPACE_KEY: &str = "external-k8s-cluster-uid";
+const SERVICE_KEY: &str = "external-k8s-cluster";
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read {kind}: {cause}")]
+pub(super) struct ReadError {
+    kind: &'static str,
+    cause: Error,
+}
+
+pub(super) fn services(scope: &str) -> String {
+    path("api/v1", scope, "services")
+}
+
+pub(super) fn slices(scope: &str) -> String {
+    path("apis/discovery.k8s.io/v1", scope, "endpointslices")
+}
+
+fn path(group: &str, scope: &str, kind: &str) -> String {
+    if scope == ALL { format!("{group}/{kind}") } else { format!("{group}/namespaces/{scope}/{kind}") }
+}
+
+/// The scopes to watch: all namespaces at once, or with Roles each allowed one. At least one can be read.
+pub(super) async fn scopes(cluster: &Cluster, settings: &Settings) -> Result<Vec<String>, ReadError> {
+    let mut error = match check_scope(cluster, ALL).await {
+        Err(error) if error.cause.is_forbidden() => error,
+        result => return result.map(|()| vec![ALL.to_owned()]),
+    };
+    let mut allowed: Vec<_> = settings.allowed.iter().filter(|name| settings.includes(name)).cloned().collect();
+    allowed.sort_unstable();
+    allowed.dedup();
+    for namespace in &allowed {
+        match check_scope(cluster, namespace).await {
+            Ok(()) => return Ok(allowed),
+            Err(latest) => error = latest,
+        }
+    }
+    Err(error)
+}
+
+async fn check_scope(cluster: &Cluster, scope: &str) -> Result<(), ReadError> {
+    for (kind, path) in [("services", services(scope)), ("endpointslices", slices(scope))] {
+        cluster.select(&path, OWN, |_| ()).await.map_err(|cause| ReadError { kind, cause })?;
+    }
+    Ok(())
+}
+
+pub(super) async fn may_read_nodes(cluster: &Cluster) -> bool {
+    // After another failure, the watch retries.
+    !cluster.select(NODES, OWN, |_| ()).await.is_err_and(|error| error.is_forbidden())
+}
+
+/// The UIDs that identify a cluster, as far as they may be read.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct ClusterId {
+    /// Of the namespace `kube-system`, which cannot be deleted.
+    namespace: Option<String>,
+    /// Of the API server's own Service, which it creates anew if it is deleted.
+    pub(super) service: Option<String>,
+}
+
+impl ClusterId {
+    pub(super) async fn read(cluster: &Cluster) -> Result<Self, ReadError> {
+        let namespace = if_permitted("the namespace kube-system", cluster.uid("api/v1/namespaces/kube-system").await)?;
+        let services = if_permitted("services", cluster.select(&services("default"), OWN, decode).await)?;
+        Ok(Self { namespace, service: services.as_ref().and_then(own_service).map(str::to_owned) })
+    }
+
+    pub(super) fn from_meta(meta: &Value) -> Self {
+        let [namespace, service] = [NAMESPACE_KEY, SERVICE_KEY].map(|key| meta[key].as_str().map(str::to_owned));
+        Self { namespace, service }
+    }
+
+    /// Keeps the parts that this sync may not read.
+    pub(super) fn write_to(&self, meta: &mut Value) {
+        for (key, uid) in [(NAMESPACE_KEY, &self.namespace), (SERVICE_KEY, &self.service)] {
+            if let Some(uid) = uid {
+                meta[key] = uid.as_str().into();
+            }
+        }
+    }
+
+    /// Whether this is the cluster that `owner` names, if it names one. `None` if they have no part in common.
+    pub(super) fn matches(&self, owner: &Self) -> Option<bool> {
+        let compare = |own: &Option<String>, other: &Option<String>| Some(own.as_ref()? == other.as_ref()?);
+        let by_uid = compare(&self.namespace, &owner.namespace).or_else(|| compare(&self.service, &owner.service));
+        by_uid.or_else(|| (*owner == Self::default()).then_some(true))
+    }
+
+    pub(super) const fn is_lasting(&self) -> bool {
+        self.namespace.is_some()
+    }
+}
+
+fn if_permitted<T>(kind: &'static str, result: Result<T, Error>) -> Result<Option<T>, ReadError> {
+    match result {
+        Err(error) if error.is_forbidden() => Ok(None),
+        result => result.map(Some).map_err(|cause| ReadError { kind, cause }),
+    }
+}
