@@ -54,6 +54,11 @@ pub trait Source: Send + Sync + 'static {
         false
     }
 
+    /// Whether clients should connect anew, because another server may have a more recent catalog.
+    fn should_reconnect(&self) -> bool {
+        false
+    }
+
     /// What differs between stores that give different answers; `None`: it has to be looked at each time.
     fn version(&self, _held: &Self::Held) -> Option<u64> {
         None

@@ -13,14 +13,17 @@ pub struct Target {
     service: String,
     tag: Option<String>,
     port: Option<String>,
+    /// The number after the name. It selects a named port, where one has it.
+    number: Option<u16>,
     datacenter: Option<String>,
 }
 
 impl Target {
-    /// Takes a service's own name, or one of its names in the domain. A port number after it is ignored.
+    /// Takes a service's own name, or one of its names in the domain. A port number may follow.
     pub fn parse(text: &str, settings: &Settings) -> Option<Self> {
-        let host = text.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(host, _)| host);
-        let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), ..Self::default() });
+        let with_number = text.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
+        let (host, number) = with_number.unwrap_or((text, None));
+        let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), number, ..Self::default() });
         let Some(name) = domain(host).filter(|_| host.contains('.')) else { return plain() };
         let asked = Asked::parse(&name, RecordType::SRV, settings);
         let (service, tag, port) = match asked.subject {
@@ -32,7 +35,7 @@ impl Target {
         // ACL rules are case-sensitive.
         let mut labels = host.split('.').map(|label| label.trim_start_matches('_'));
         let service = labels.find(|label| label.eq_ignore_ascii_case(&service)).map_or(service, str::to_owned);
-        Some(Self { service, tag, port, datacenter: asked.elsewhere })
+        Some(Self { service, tag, port, number, datacenter: asked.elsewhere })
     }
 
     pub fn service(&self) -> &str {
@@ -44,11 +47,23 @@ impl Target {
         self.datacenter.as_deref()
     }
 
+    /// The name of the instance's port with the target's number. The Kubernetes sync puts a Service's numbers into the meta.
+    fn numbered_port<'a>(&self, instance: &'a Instance) -> Option<&'a str> {
+        let number = self.number?;
+        let own = instance.service.extension.ports.iter().find(|named| named.port == number);
+        own.map(|named| named.name.as_str()).or_else(|| {
+            let mut equal = instance.service.meta.iter().filter(|(_, value)| value.parse() == Ok(number));
+            equal.find_map(|(key, _)| key.strip_prefix("port-"))
+        })
+    }
+
     /// Those of the service's instances that an SRV answer would list, with their ports.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let instances: Vec<_> = instances.collect();
         let selection = Selection::of(self.tag.as_deref(), instances.iter().cloned());
-        let port = |instance: &Instance| selection::port(instance, self.port.as_deref(), selection.port);
+        let port = |instance: &Instance| {
+            selection::port(instance, self.port.as_deref(), selection.port.or_else(|| self.numbered_port(instance)))
+        };
         let candidates =
             instances.into_iter().filter(|instance| port(instance).is_some() && selection.includes(instance));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates);

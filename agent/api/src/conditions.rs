@@ -47,6 +47,7 @@ pub enum Source {
     Connections,
     /// The xDS stream with this number.
     Proxy(u64),
+    XdsTokens,
 }
 
 /// An active condition.

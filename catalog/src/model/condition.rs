@@ -181,6 +181,8 @@ kinds! {
         "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` and run `lictor reload`. Once it is set, it also counts the connections of blocking queries.";
     ChecksDelayed "checks-delayed" Warning "Checks wait for their turn"
         "Too many runs last until their timeout. Remove the checks of silent targets, or shorten their timeouts. More than three monitors share the targets.";
+    XdsToken "xds-token" Warning "Token of an xDS client is gone"
+        "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
 }
 
 #[cfg(test)]

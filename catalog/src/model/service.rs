@@ -142,3 +142,10 @@ pub struct Locality {
     /// Such as `eu-central-1a`.
     pub zone: String,
 }
+
+impl Locality {
+    /// Whether it lies in the zone `other`. Without a region, the name of its zone decides.
+    pub fn is_in(&self, other: &Self) -> bool {
+        self.zone == other.zone && (self.region.is_empty() || self.region == other.region)
+    }
+}

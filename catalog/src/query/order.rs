@@ -40,10 +40,10 @@ pub fn bring_near(store: &Store, instances: &mut [Instance], node: &str) {
 /// Puts the instances of a zone first if they can serve its clients alone, assuming that all zones have equally many
 /// clients.
 pub fn bring_zone(instances: &mut [Instance], own: &Locality) {
-    let zone = |instance: &Instance| instance.service.extension.locality.clone();
+    let is_own = |instance: &Instance| instance.service.extension.locality.as_ref().is_some_and(|at| at.is_in(own));
+    let zone = |instance: &Instance| (!is_own(instance)).then(|| instance.service.extension.locality.clone());
     let weight = |instance: &Instance| u64::from(instance.weight());
     let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
-    let is_own = |instance: &Instance| instance.service.extension.locality.as_ref() == Some(own);
     let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
     let all: u64 = instances.iter().map(weight).sum();
     if near * zones * (100 + OVERLOAD_PERCENT) >= all * 100 {

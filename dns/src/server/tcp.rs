@@ -75,7 +75,7 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
     }
 }
 
-/// Answers the questions of one client until it disconnects, is silent for too long, or does not read.
+/// Answers the questions of one client until it disconnects, is silent for too long, does not read, or should reconnect.
 async fn serve_connection<S: Source, F: CurrentSettings>(
     stream: impl Stream,
     from: SocketAddr,
@@ -84,10 +84,18 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
     let mut stream = BufReader::new(stream);
     let mut query = Vec::new();
     let outbox = Outbox::default();
+    let source = &handler.0.source;
+    let opened = source.now_unix();
     loop {
         // The responses to pipelined queries share one write.
         let must_flush = outbox.is_full() || !holds_message(stream.buffer());
         if must_flush && !send(&mut stream, &outbox.take()).await {
+            return;
+        }
+        let has_responded = !query.is_empty() && stream.buffer().is_empty();
+        // Without any quorum every server does this, so a connection serves for a second at least.
+        if has_responded && source.should_reconnect() && source.now_unix().abs_diff(opened) > 1 {
+            let _ = timeout(IDLE_TIMEOUT, stream.shutdown()).await;
             return;
         }
         let read = async {

@@ -240,7 +240,7 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
             Box::pin(composite::respond(host, request, &caller, *plan)).await
         }
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, request.call, &view)).await),
-        Plan::Readiness => Attempt::Done(readiness::reply(host)),
+        Plan::Readiness => Attempt::Done(readiness::reply(host, request.call.params.has("quorum"))),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
         Plan::Certify(request) => host.certify(&request, &view),
         Plan::Verify(verification) => Box::pin(verify::verify(host, request, *verification)).await,

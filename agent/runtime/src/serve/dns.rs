@@ -117,6 +117,10 @@ impl Source for DnsSource {
         rows.is_incomplete()
     }
 
+    fn should_reconnect(&self) -> bool {
+        self.dispatcher.is_behind_others()
+    }
+
     fn now_unix(&self) -> u32 {
         u32::try_from(clock::unix_ms() / 1000).unwrap_or(u32::MAX)
     }

@@ -252,6 +252,16 @@ async fn clients_see_what_their_token_and_the_dns_settings_allow() {
     caller.expect(&["UNAVAILABLE"]).await;
     allow(&format!("{WEB} {NODES}")).await;
     caller.expect(&["web1", "web2"]).await;
+
+    let token = mesh.secure.token("brief", &format!("{WEB} {NODES}")).await;
+    let mut caller = Caller::new(&python, server, &["-token", &token, &ca_flag]);
+    caller.expect(&["web1", "web2"]).await;
+    let tokens: Vec<Value> =
+        serde_json::from_str(&mesh.secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await).unwrap();
+    let accessor = tokens.iter().find(|one| one["SecretID"] == *token).unwrap()["AccessorID"].as_str().unwrap();
+    mesh.secure.admin_request("DELETE", &format!("/v1/acl/token/{accessor}"), Value::Null).await;
+    let troubles = async || mesh.secure.admin_request("GET", "/v1/health/troubles", Value::Null).await;
+    until("a trouble", async || troubles().await.contains("keeps its last endpoints").then_some(())).await;
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ impl Endpoints {
         let has_weight = usable.iter().any(|(_, one)| one.weight() > 0);
         usable.retain(|(_, one)| one.weight() > 0 || !has_weight);
         let zone = preferred_zone(usable.iter().map(|(_, one)| one), settings);
-        let priority = |one: &Instance| u32::from(zone.is_some() && locality(one) != zone);
+        let priority = |one: &Instance| u32::from(zone.is_some_and(|zone| !is_in(one, zone)));
         // Of equal addresses the best stays, so that priority 0 is never left empty.
         usable.sort_by_key(|(address, one)| (priority(one), Reverse(one.weight()), *address));
         let mut seen = BTreeSet::new();
@@ -147,6 +147,10 @@ fn locality(instance: &Instance) -> Option<&model::Locality> {
     instance.service.extension.locality.as_ref()
 }
 
+fn is_in(instance: &Instance, zone: &model::Locality) -> bool {
+    locality(instance).is_some_and(|locality| locality.is_in(zone))
+}
+
 /// The agent's zone, if DNS would move its instances to the front.
 fn preferred_zone<'a, 's>(
     instances: impl Iterator<Item = &'a Instance>,
@@ -154,9 +158,9 @@ fn preferred_zone<'a, 's>(
 ) -> Option<&'s model::Locality> {
     let Near::Zone(own) = &settings.near else { return None };
     let mut instances: Vec<_> = instances.cloned().collect();
-    instances.sort_by_key(|one| locality(one) == Some(own));
+    instances.sort_by_key(|one| is_in(one, own));
     order::bring_zone(&mut instances, own);
-    (locality(instances.first()?) == Some(own)).then_some(own)
+    is_in(instances.first()?, own).then_some(own)
 }
 
 /// Clients join the parts of a locality into keys and metric names.

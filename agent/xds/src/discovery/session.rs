@@ -18,6 +18,7 @@ pub(super) const NAMES_MAX: usize = 1024;
 pub(super) const NAME_MAX: usize = 260;
 /// In characters.
 const REASON_MAX: usize = 400;
+const ID_MAX: usize = 100;
 
 #[derive(Default)]
 struct Subscription {
@@ -41,8 +42,17 @@ type Subscriptions = BTreeMap<String, Subscription>;
 pub struct Session {
     decoder: Decoder,
     token: Option<Secret>,
+    /// `node.id`
+    client: String,
+    /// gRPC has no clusters that wait for their endpoints after a change.
+    is_grpc: bool,
     /// grpc-java goes on calling its old instances when it is sent none, so its listener is closed too.
     is_java: bool,
+    /// How many responses with endpoints have no request after them yet. Nonces cannot tell: Envoy sends its latest one
+    /// with every request that it has queued.
+    unacknowledged: usize,
+    /// The names whose endpoints the client has from an earlier stream.
+    resumed: BTreeSet<String>,
     listeners: Subscriptions,
     clusters: Subscriptions,
     endpoints: Subscriptions,
@@ -51,7 +61,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Takes the next bytes of the stream. Returns whether [`Self::names`] has changed, all of which then need an update.
+    /// Takes the next bytes of the stream. Returns whether all of [`Self::names`] need an update.
     pub fn receive(&mut self, bytes: &[u8]) -> Result<bool, RequestError> {
         self.decoder.push(bytes);
         let mut has_changed = false;
@@ -72,8 +82,11 @@ impl Session {
             return Err(RequestError::LongName(NAME_MAX));
         }
         if self.token.is_none() {
-            self.is_java = node.as_ref().is_some_and(|node| node.user_agent_name == "gRPC Java");
-            let value = node.and_then(|node| node.metadata?.fields.remove("token"));
+            let node = node.unwrap_or_default();
+            self.client = node.id.chars().take(ID_MAX).collect();
+            self.is_grpc = node.user_agent_name.starts_with("gRPC");
+            self.is_java = node.user_agent_name == "gRPC Java";
+            let value = node.metadata.and_then(|mut metadata| metadata.fields.remove("token"));
             let token = value.map(|value| value.string_value.ok_or(RequestError::TokenType)).transpose()?;
             self.token = Some(token.unwrap_or_default().into());
         }
@@ -84,6 +97,11 @@ impl Session {
             Some(Kind::Endpoints) => &mut self.endpoints,
             _ => return Ok(false),
         };
+        let is_endpoints = kind == Some(Kind::Endpoints);
+        // A changed cluster repeats the last request, and is inactive until it gets a response ("Resource warming").
+        let is_reply = is_endpoints && !response_nonce.is_empty();
+        let is_warming = is_reply && self.unacknowledged == 0 && !self.is_grpc && error_detail.is_none();
+        self.unacknowledged = self.unacknowledged.saturating_sub(is_reply.into());
         if let (Some(error), Ok(nonce)) = (error_detail, response_nonce.parse()) {
             let reason: Arc<str> = error.message.chars().take(REASON_MAX).collect::<String>().into();
             for rejected in subscriptions.values_mut().filter(|one| one.sent == Some(nonce)) {
@@ -91,11 +109,14 @@ impl Session {
             }
         }
         let names = BTreeSet::from_iter(names);
-        if names.iter().eq(subscriptions.keys()) {
+        if names.iter().eq(subscriptions.keys()) && !is_warming {
             return Ok(false);
         }
-        let is_resumed =
-            self.is_java && subscriptions.is_empty() && response_nonce.is_empty() && !version_info.is_empty();
+        let is_resumed = subscriptions.is_empty() && response_nonce.is_empty() && !version_info.is_empty();
+        if is_resumed && is_endpoints {
+            self.resumed.clone_from(&names);
+        }
+        let is_resumed = is_resumed && self.is_java;
         subscriptions.retain(|name, _| names.contains(name));
         for name in names {
             let subscription =
@@ -103,12 +124,22 @@ impl Session {
             subscription.sent = None;
             subscription.digest = None;
         }
-        Ok(kind == Some(Kind::Endpoints))
+        Ok(is_endpoints)
     }
 
     /// `node.metadata.token`, which may be empty. `None` before the first request.
     pub const fn token(&self) -> Option<&Secret> {
         self.token.as_ref()
+    }
+
+    /// The ID that the client has given itself.
+    pub fn client(&self) -> &str {
+        &self.client
+    }
+
+    /// Whether the client has the endpoints of a name from an earlier stream, which may have been at another server.
+    pub fn is_resumed(&self, name: &str) -> bool {
+        self.resumed.contains(name)
     }
 
     /// The names whose endpoints are requested.
@@ -140,6 +171,7 @@ impl Session {
             // One service in each response, so that its size or its rejection affects no other.
             due.sent = Some(nonce);
             due.rejection = None;
+            self.unacknowledged += 1;
             (Kind::Endpoints, due.content.take().into_iter().collect())
         } else if let Some(all) = all_if_due(&mut self.clusters, nonce, resources::cluster) {
             (Kind::Cluster, all)

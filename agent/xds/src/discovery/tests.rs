@@ -109,11 +109,15 @@ fn instances_are_chosen_as_in_dns() {
     all[3].checks = check(CheckId::maintenance_of("web"), Status::Critical);
     let first = Arc::make_mut(&mut all[0].service);
     first.tags.push("V1".to_owned());
+    first.meta.insert("port-grpc".to_owned(), "90".to_owned());
     first.extension.ports.push(ServicePort { name: "grpc".to_owned(), port: 7, default: false });
     let mut settings = Settings::default();
     assert_eq!(accepted(endpoints("web", &all, &settings)), [(1, 9, 0), (2, 1, 0)]);
     assert_eq!(accepted(endpoints("v1.web.service.consul", &all, &settings)), [(1, 9, 0)]);
     assert_eq!(accepted(endpoints("web.service.grpc.port.consul", &all, &settings)), [(7, 9, 0)]);
+    assert_eq!(accepted(endpoints("web:7", &all, &settings)), [(2, 1, 0), (7, 9, 0)]);
+    assert_eq!(accepted(endpoints("web:90", &all, &settings)), [(2, 1, 0), (7, 9, 0)]);
+    assert_eq!(accepted(endpoints("web:443", &all, &settings)), [(1, 9, 0), (2, 1, 0)]);
     assert_eq!(accepted(endpoints("web", &all[2..], &settings)), []);
     settings.only_passing = true;
     settings.unhealthy.insert("*".to_owned(), Unhealthy::All);
@@ -129,6 +133,11 @@ fn the_own_zone_comes_first_unless_it_is_too_small() {
     assert_eq!(with(1, 9), [(1, 1, 0), (2, 9, 0)]);
     assert_eq!(with(0, 1), [(2, 1, 0)]);
     assert_eq!(with(0, 0), [(1, 1, 0), (2, 1, 1)]);
+    let mut all = [instance("", 1, 1, "a"), instance("", 2, 1, "a")];
+    for (one, region) in all.iter_mut().zip(["", "other"]) {
+        Arc::make_mut(&mut one.service).extension.locality = Some(Locality { region: region.to_owned(), ..zone("a") });
+    }
+    assert_eq!(accepted(endpoints("web", &all, &near("a"))), [(1, 1, 0), (2, 1, 1)]);
 }
 
 #[test]
@@ -194,6 +203,37 @@ fn endpoints_are_sent_once_they_are_known_and_again_only_if_they_change() {
 }
 
 #[test]
+fn a_repeated_request_of_envoy_gets_the_endpoints_again() {
+    for (agent, is_sent_again) in [("envoy", true), ("gRPC Go", false)] {
+        let session = &mut Session::default();
+        let node = Some(ClientNode { user_agent_name: agent.to_owned(), ..Default::default() });
+        exchange(session, &DiscoveryRequest { node, ..request(Kind::Endpoints, &["a", "b"]) });
+        for name in ["a", "b"] {
+            session.update(name, Some(Endpoints::default()));
+            assert!(session.response().is_some());
+        }
+        let ack = frame(&DiscoveryRequest { response_nonce: "2".to_owned(), ..request(Kind::Endpoints, &["a", "b"]) });
+        assert_eq!([(); 3].map(|()| session.receive(&ack)), [Ok(false), Ok(false), Ok(is_sent_again)]);
+        session.update("a", Some(Endpoints::default()));
+        assert_eq!(session.response().is_some(), is_sent_again);
+    }
+}
+
+#[test]
+fn only_the_first_names_of_a_client_with_a_version_are_resumed() {
+    for version in ["", "7"] {
+        let session = &mut Session::default();
+        for names in [&["a"][..], &["a", "b"]] {
+            exchange(
+                session,
+                &DiscoveryRequest { version_info: version.to_owned(), ..request(Kind::Endpoints, names) },
+            );
+        }
+        assert_eq!([session.is_resumed("a"), session.is_resumed("b")], [!version.is_empty(), false]);
+    }
+}
+
+#[test]
 fn bad_requests_are_refused() {
     let error = |request| Session::default().receive(&frame(&request)).unwrap_err();
     assert_eq!(error(request(Kind::Endpoints, &["a"; NAMES_MAX + 1])), RequestError::TooManyNames(NAMES_MAX));
@@ -211,7 +251,7 @@ fn bad_requests_are_refused() {
 #[test]
 fn the_listener_of_java_is_closed_while_it_has_no_endpoints() {
     let session = &mut Session::default();
-    let node = Some(ClientNode { user_agent_name: "gRPC Java".to_owned(), metadata: None });
+    let node = Some(ClientNode { user_agent_name: "gRPC Java".to_owned(), ..Default::default() });
     exchange(session, &DiscoveryRequest { node, ..request(Kind::Listener, &["a"]) });
     exchange(session, &request(Kind::Endpoints, &["a"]));
     for instances in [vec![], vec![instance("", 1, 1, "")]] {
@@ -226,7 +266,7 @@ fn the_listener_of_java_is_closed_while_it_has_no_endpoints() {
 #[test]
 fn java_keeps_its_listener_after_a_reconnection_until_the_endpoints_are_known() {
     let session = &mut Session::default();
-    let node = Some(ClientNode { user_agent_name: "gRPC Java".to_owned(), metadata: None });
+    let node = Some(ClientNode { user_agent_name: "gRPC Java".to_owned(), ..Default::default() });
     assert!(
         exchange(session, &DiscoveryRequest { node, version_info: "7".to_owned(), ..request(Kind::Listener, &["a"]) })
             .is_empty()

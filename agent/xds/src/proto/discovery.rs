@@ -81,6 +81,8 @@ pub(crate) struct DiscoveryRequest {
 /// `envoy.config.core.v3.Node`
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ClientNode {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
     #[prost(message, optional, tag = "3")]
     pub(crate) metadata: Option<Metadata>,
     #[prost(string, tag = "6")]

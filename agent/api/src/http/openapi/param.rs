@@ -362,6 +362,7 @@ pub const WAN: &[Param] = &[Param::new("wan", Text, "If it has a value: the pool
 pub const MEMBERS: &[Param] =
     &[Param::new("segment", Word(&["", "_all"]), "There are no segments, so that all members are in each of these.")
         .invalid_status(500)];
+pub(crate) const READY: &[Param] = &[Param::new("quorum", Flag, "A server must also be part of a quorum now.")];
 pub const FORCE_LEAVE: &[Param] = &[
     Param::new("prune", Flag, "Forget the member at once."),
     Param::new("wan", Flag, "The name ends with that of the datacenter."),

@@ -26,7 +26,11 @@ pub(super) const NODE: &[Route] = &[
         one::<Identity<'_>>(),
     ),
     get("/v1/agent/ready", Open, Agent, |_, _, _| Ok(Plan::Readiness))
-        .says("Whether this agent has caught up since its start and, if it is a server, votes", &[], &[TEXT])
+        .says(
+            "Whether this agent has caught up since its start and, if it is a server, votes",
+            &[param::READY],
+            &[TEXT],
+        )
         .or(&[words(503, "It is not ready; the text says why.")]),
     get("/v1/agent/version", Open, Agent, agent::identity::version).says(
         "The release of this agent",

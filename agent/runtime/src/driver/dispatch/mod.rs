@@ -100,6 +100,14 @@ pub(crate) struct DispatcherParts {
 }
 
 impl Dispatcher {
+    /// Whether this is one of several servers, and no quorum has confirmed its state lately.
+    pub(crate) fn is_behind_others(&self) -> bool {
+        self.handle.facts.config.server && {
+            let view = self.view();
+            view.servers.len() != 1 && (!view.caught_up || view.is_outdated(clock::now()))
+        }
+    }
+
     pub(crate) fn from_parts(parts: DispatcherParts) -> Self {
         let DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit } = parts;
         // These two exist before the state, and their released constructors cannot take it.

@@ -22,10 +22,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_config::GrpcConfig;
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 const DELTA: &str = "DeltaAggregatedResources";
@@ -40,8 +41,14 @@ const IDLE_CHECK: Duration = Duration::from_secs(30);
 /// How long a refusal waits for the first message of its request.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
-type Permit = Arc<OwnedSemaphorePermit>;
 type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// Each stream of a connection holds a reference, so that their number is known.
+struct Connection {
+    _permit: OwnedSemaphorePermit,
+    /// Makes the client connect anew, which a load balancer may send to another server.
+    go_away: Notify,
+}
 
 enum Protocol {
     Delta(Box<XdsStream>),
@@ -128,25 +135,28 @@ impl Server {
     }
 
     async fn serve(self: Arc<Self>, stream: Box<dyn Stream>, permit: OwnedSemaphorePermit) {
-        // Each stream holds a reference, so that their number is known.
-        let permit = Arc::new(permit);
+        let connection = Arc::new(Connection { _permit: permit, go_away: Notify::new() });
         let service =
-            service_fn(|request| Arc::clone(&self).call(request, Arc::clone(&permit)).map(Ok::<_, Infallible>));
-        let idle = async {
+            service_fn(|request| Arc::clone(&self).call(request, Arc::clone(&connection)).map(Ok::<_, Infallible>));
+        let mut idle = pin!(async {
             tokio::time::sleep(IDLE_CHECK).await;
-            while Arc::strong_count(&permit) > 1 {
+            while Arc::strong_count(&connection) > 1 {
                 tokio::time::sleep(IDLE_CHECK).await;
             }
-        };
-        tokio::select! {
-            _ = self.http2.serve_connection(TokioIo::new(stream), service) => {}
-            () = idle => {}
+        });
+        let mut serving = pin!(self.http2.serve_connection(TokioIo::new(stream), service));
+        loop {
+            tokio::select! {
+                _ = &mut serving => return,
+                () = &mut idle => return,
+                () = connection.go_away.notified() => serving.as_mut().graceful_shutdown(),
+            }
         }
     }
 
-    async fn call(self: Arc<Self>, request: Request<Incoming>, connection: Permit) -> Response<Body> {
+    async fn call(self: Arc<Self>, request: Request<Incoming>, connection: Arc<Connection>) -> Response<Body> {
         let mut response = match self.route(request.uri().path()) {
-            Ok(permit) => Response::new(self.stream(request, [connection, Arc::new(permit)])),
+            Ok(permit) => Response::new(self.stream(request, connection, permit)),
             Err(status) => {
                 // A response before the request's first message resets the stream, and some clients then drop the status.
                 let _ = tokio::time::timeout(REFUSAL_DELAY, request.into_body().frame()).await;
@@ -173,7 +183,7 @@ impl Server {
         })
     }
 
-    fn stream(&self, request: Request<Incoming>, permits: [Permit; 2]) -> Body {
+    fn stream(&self, request: Request<Incoming>, connection: Arc<Connection>, permit: OwnedSemaphorePermit) -> Body {
         let token = request.headers().get("x-consul-token").map_or(&[][..], HeaderValue::as_bytes);
         let token = String::from_utf8_lossy(token).into_owned().into();
         let watches = Arc::clone(&self.watches);
@@ -188,11 +198,16 @@ impl Server {
             )))
         };
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
-        let frames = stream::unfold(Some((stream, permits)), async |mut open| {
-            let (stream, _permits) = open.as_mut()?;
+        let frames = stream::unfold(Some((stream, connection, permit)), async |mut open| {
+            let (stream, connection, _permit) = open.as_mut()?;
             match stream.response().await {
                 Ok(response) => Some((Ok(Frame::data(response)), open)),
-                Err(status) => Some((Ok(Frame::trailers(status.trailers())), None)),
+                Err(status) => {
+                    if status.code == Code::Unavailable {
+                        connection.go_away.notify_one();
+                    }
+                    Some((Ok(Frame::trailers(status.trailers())), None))
+                }
             }
         });
         StreamBody::new(frames).boxed_unsync()

@@ -14,13 +14,15 @@ use hyper::body::Incoming;
 use lictor_api::acl::Permissions;
 use lictor_api::host::Host as _;
 use lictor_api::{authorize, conditions};
+use lictor_base::sync::lock;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::{Condition, ConditionKind, Secret};
 use lictor_dns::{Settings, Target};
 use lictor_mesh::{Data, Resource};
 use lictor_xds::discovery::{Endpoints, Session};
-use std::sync::Arc;
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Interval;
 
@@ -29,6 +31,9 @@ static TARGETS: Quota = Quota::new(20_480);
 /// Maximum number of streams that watch nothing, so that callers without any permission cannot use up all streams.
 const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
+/// The tokens that were deleted or have expired under a stream, the latest first.
+static LOST_TOKENS: Mutex<VecDeque<Secret>> = Mutex::new(VecDeque::new());
+const LOST_TOKENS_MAX: usize = 64;
 
 #[derive(PartialEq)]
 struct StreamPermissions {
@@ -56,6 +61,8 @@ pub(super) struct DiscoveryStream {
     shares: Vec<Share>,
     /// Without a watch, one of [`IDLE`] from the next tick on.
     idle_permit: Option<SemaphorePermit<'static>>,
+    /// Whether endpoints were not sent, because the client may have newer ones.
+    has_withheld: bool,
     ticks: Interval,
 }
 
@@ -74,15 +81,19 @@ impl DiscoveryStream {
             updates: SelectAll::new(),
             shares: Vec::new(),
             idle_permit: None,
+            has_withheld: false,
             ticks: ticks(),
         }
     }
 
-    /// The next response, or the status with which the stream ends.
+    /// The next response, or the status with which the stream ends. With `Unavailable`, its connection should end too.
     pub(super) async fn response(&mut self) -> Result<Bytes, Status> {
         self.next().await.inspect_err(|Status { code, message }| {
             if *code != Code::Ok {
-                throttled!(warn, "an xDS stream is ended: {message}");
+                throttled!(warn, client = ?self.session.client(), "an xDS stream is ended: {message}");
+            }
+            if *code == Code::Unauthenticated {
+                self.report_lost_token();
             }
         })
     }
@@ -97,31 +108,41 @@ impl DiscoveryStream {
                     Some(Ok(frame)) => self.receive(&frame.into_data().unwrap_or_default()).await?,
                     Some(Err(_)) | None => return Err(Status::new(Code::Ok, "")),
                 },
-                Some((name, endpoints)) = self.updates.next() => self.session.update(&name, endpoints),
+                Some((name, endpoints)) = self.updates.next() => self.update(&name, endpoints),
                 _ = self.ticks.tick() => self.tick().await?,
             }
         }
     }
 
+    fn update(&mut self, name: &str, endpoints: Option<Endpoints>) {
+        let may_be_older = self.session.is_resumed(name) && self.watches.dispatcher.is_behind_others();
+        self.has_withheld |= may_be_older;
+        self.session.update(name, endpoints.filter(|_| !may_be_older));
+    }
+
     async fn receive(&mut self, bytes: &[u8]) -> Result<(), Status> {
-        let has_new_names = self.session.receive(bytes).map_err(invalid)?;
+        let needs_updates = self.session.receive(bytes).map_err(invalid)?;
         if let (None, Some(token)) = (&self.permissions, self.session.token()) {
             if self.token.reveal().is_empty() {
                 self.token = token.clone();
             }
             self.permissions = Some(StreamPermissions::of(&self.watches, &self.token).await?);
         }
-        if has_new_names { self.resubscribe() } else { Ok(()) }
+        if needs_updates { self.resubscribe() } else { Ok(()) }
     }
 
     async fn tick(&mut self) -> Result<(), Status> {
         if self.permissions.is_none() {
             return Err(Status::new(Code::DeadlineExceeded, "no request has arrived"));
         }
+        if self.watches.dispatcher.is_behind_others() {
+            return Err(Status::new(Code::Unavailable, "this server is not part of a quorum; connect to another one"));
+        }
         let permissions = StreamPermissions::of(&self.watches, &self.token).await?;
         self.report_rejections(&permissions.granted);
         let settings = self.live_settings.load_full();
-        if self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings) {
+        let has_changed = self.permissions.as_ref() != Some(&permissions) || !Arc::ptr_eq(&settings, &self.settings);
+        if std::mem::take(&mut self.has_withheld) || has_changed {
             self.permissions = Some(permissions);
             self.settings = settings;
             self.resubscribe()?;
@@ -202,6 +223,23 @@ impl DiscoveryStream {
                 format!("an xDS client outside the mesh rejects {name:?}: {reason:?}"),
             )
         }));
+    }
+
+    /// Only a token that has read a service here can raise the condition. The client's retries keep it up.
+    fn report_lost_token(&self) {
+        let mut lost = lock(&LOST_TOKENS);
+        if !lost.contains(&self.token) {
+            if self.shares.is_empty() {
+                return;
+            }
+            lost.truncate(LOST_TOKENS_MAX - 1);
+            lost.push_front(self.token.clone());
+        }
+        let condition = || {
+            let client = self.session.client();
+            Condition::new(ConditionKind::XdsToken, format!("the xDS client {client:?} keeps its last endpoints"))
+        };
+        self.watches.dispatcher.state.conditions().note_event(conditions::Source::XdsTokens, condition, clock::now());
     }
 
     fn set_condition(&self, condition: Option<Condition>) {

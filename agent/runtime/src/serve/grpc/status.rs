@@ -15,6 +15,7 @@ pub(super) enum Code {
     PermissionDenied = 7,
     ResourceExhausted = 8,
     Unimplemented = 12,
+    Unavailable = 14,
     Unauthenticated = 16,
 }
 

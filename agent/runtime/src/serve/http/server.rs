@@ -33,6 +33,7 @@ use lictor_api::http::{answer, routes, wire};
 use lictor_base::origin;
 use lictor_config::facts::Facts;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -160,13 +161,19 @@ async fn serve_connection<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let connection = Arc::new(Connection { dispatcher, permit, has_request: AtomicBool::new(false) });
+    let connection = Arc::new(Connection { dispatcher, permit, has_request: false.into(), should_close: false.into() });
     let service = service_fn(|request| {
         connection.has_request.store(true, Ordering::Relaxed);
         let connection = Arc::clone(&connection);
         async move { Ok::<_, Infallible>(serve_request(request, &connection).await) }
     });
-    let serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
+    let mut serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
+    let serving = pin!(poll_fn(|context| {
+        if connection.should_close.load(Ordering::Relaxed) {
+            serving.as_mut().graceful_shutdown();
+        }
+        serving.as_mut().poll(context)
+    }));
     unless_silent(serving, || connection.has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
 }
 
@@ -176,6 +183,8 @@ struct Connection {
     /// `None` unless it is one of TCP.
     permit: Option<ConnectionPermit>,
     has_request: AtomicBool,
+    /// Takes the place of `Connection: close` in HTTP/2.
+    should_close: AtomicBool,
 }
 
 type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -229,6 +238,11 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     }
     if let Some(line) = audit {
         line.finish(&reply).await;
+    }
+    // A load balancer can send the next request to another server only if it comes on a new connection.
+    if reply.status >= 500 && dispatcher.is_behind_others() {
+        connection.should_close.store(true, Ordering::Relaxed);
+        return closing(respond(reply, gzip));
     }
     match stream {
         // No compression: it would hold lines back until more of them follow.
