@@ -8,14 +8,15 @@ conda() {
   [[ -d $tools/$1/bin ]] || micromamba create --yes --quiet --prefix "$tools/$1" --channel conda-forge "${@:2}"
 }
 
-# isolate BINARY: starts this script again with an empty environment, in namespaces whose only interface is loopback. Every
-# process in them ends with the script. Returns only there, in a temporary directory, with BINARY as `lictor`.
+# isolate BINARY...: starts this script again with an empty environment, in namespaces whose only interface is loopback. Every
+# process in them ends with the script. Returns only there, in a temporary directory, with the first BINARY as `lictor`.
 isolate() {
   if [[ -z ${ISOLATED-} ]]; then
-    local user=() programs=("$tools"/*/bin)
+    local user=() programs=("$tools"/*/bin) binaries
+    mapfile -t binaries < <(realpath "$@")
     ((EUID == 0)) || user=(--map-current-user --keep-caps)
     exec env -i ISOLATED=1 LICTOR_TOOLS="$tools" PATH="$PATH$(printf ':%s' "${programs[@]}")" \
-      timeout 900 unshare "${user[@]}" --net --pid --fork --kill-child --mount-proc "$(realpath "$0")" "$(realpath "$1")"
+      timeout "${time_limit:-900}" unshare "${user[@]}" --net --pid --fork --kill-child --mount-proc "$(realpath "$0")" "${binaries[@]}"
   fi
   ip link set lo up
   [[ $(ip -o link show up | wc -l) == 1 ]] || fail "this namespace has a network"

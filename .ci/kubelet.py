@@ -1,7 +1,8 @@
 """Stands in for the kubelets of .ci/kubernetes: runs the pods of the namespace `lictor` as processes.
 
 Each pod gets a new address in a network namespace of its own, its volumes, and its user. Its log is pods/NAME.log, and
-the pid of its command is in pods/NAME.pid.
+the pid of its command is in pods/NAME.pid. The file `start-delay` has the seconds that a pod takes to start. An image
+with the tag TAG has the programs in bin/TAG, and then those of PATH.
 """
 
 import base64
@@ -95,10 +96,17 @@ class Pod:
         source = variable.get("valueFrom", {})
         if "fieldRef" in source:
             return {"status.podIP": self.ip, "metadata.name": self.name}[source["fieldRef"]["fieldPath"]]
+        if "configMapKeyRef" in source:
+            return api(f"configmaps/{source['configMapKeyRef']['name']}")["data"][source["configMapKeyRef"]["key"]]
         return secret(source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]] if source else variable["value"]
 
+    def as_user(self, command):
+        user = "--reuid={runAsUser} --regid={runAsGroup} --groups={fsGroup}".format(**self.user)
+        return ["setpriv", "--no-new-privs", *user.split(), *command]
+
     def start(self):
-        env = {"PATH": os.environ["PATH"], "MALLOC_ARENA_MAX": "2", "KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": "6443"}
+        path = f"{Path('bin', self.container['image'].rpartition(':')[2]).resolve()}:{os.environ['PATH']}"
+        self.env = env = {"PATH": path, "MALLOC_ARENA_MAX": "2", "KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": "6443"}
         env |= {variable["name"]: self.variable(variable) for variable in self.container["env"]}
         words = self.container["command"] + self.container.get("args", [])
         command = [re.sub(r"\$\((\w+)\)", lambda name: env.get(name[1], name[0]), word) for word in words]
@@ -107,8 +115,7 @@ class Pod:
         steps.append(f"printf 'nameserver {HOST}\\nsearch lictor.svc.cluster.local cluster.local\\noptions ndots:5\\n' >/etc/resolv.conf")
         for mount in self.container["volumeMounts"]:
             steps += [f"mkdir -p {mount['mountPath']}", f"mount --bind {volumes[mount['name']]} {mount['mountPath']}"]
-        user = "--reuid={runAsUser} --regid={runAsGroup} --groups={fsGroup}".format(**self.user)
-        steps += ["mount -o remount,bind,ro /", "cd /", f"exec setpriv --no-new-privs {user} {shlex.join(command)}"]
+        steps += ["mount -o remount,bind,ro /", "cd /", f"exec {shlex.join(self.as_user(command))}"]
         with (PODS / f"{self.name}.log").open("a") as log:
             # `ip netns exec` also makes a mount namespace.
             process = subprocess.Popen(["ip", "netns", "exec", f"pod{self.number}", "sh", "-ec", "\n".join(steps)], env=env, stdout=log, stderr=log)
@@ -132,13 +139,17 @@ class Pod:
 
     def run(self):
         self.connect()
+        time.sleep(int(Path("start-delay").read_text()))
         process = self.start()
+        probe = {"periodSeconds": 1, "failureThreshold": 1} | self.container.get("readinessProbe", {})
+        failures = probe["failureThreshold"]
         for second in itertools.count(1):
             if process.poll() == 0 and self.spec["restartPolicy"] != "Always":
                 self.report("Succeeded")
                 self.deleted.wait()
-            else:
-                self.report("Running", process.poll() is None and self.probe())
+            elif second % probe["periodSeconds"] == 0:
+                failures = 0 if self.probe() else failures + 1
+                self.report("Running", process.poll() is None and failures < probe["failureThreshold"])
             if self.deleted.wait(1):
                 break
             if second % 5 == 0:
@@ -148,7 +159,10 @@ class Pod:
                     process = self.start()
         if not self.is_forced:
             if "lifecycle" in self.container:
-                subprocess.run(self.container["lifecycle"]["preStop"]["exec"]["command"], check=True)
+                hook = self.as_user(self.container["lifecycle"]["preStop"]["exec"]["command"])
+                # The hook may wait for the process, which must not stay a zombie.
+                threading.Thread(target=process.wait).start()
+                subprocess.run(["nsenter", f"--target={process.pid}", "--net", "--mount", *hook], env=self.env, check=False)
             process.terminate()
             try:
                 process.wait(self.spec["terminationGracePeriodSeconds"])

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A Kubernetes cluster of four nodes without containers, inside the namespaces of isolated.sh.
+# A Kubernetes cluster of five nodes without containers, inside the namespaces of isolated.sh.
 
 host=10.255.0.1
 
@@ -37,7 +37,7 @@ start_cluster() {
   start_api_server
   local number
   for number in 1 2 3 4 5 6; do
-    ((number > 4)) || printf -- '---\n%s\n' "{apiVersion: v1, kind: Node, metadata: {name: node$number, labels: {kubernetes.io/hostname: node$number,
+    ((number > 5)) || printf -- '---\n%s\n' "{apiVersion: v1, kind: Node, metadata: {name: node$number, labels: {kubernetes.io/hostname: node$number,
       topology.kubernetes.io/zone: zone$number}}, status: {capacity: {cpu: 8, memory: 8Gi, pods: 100},
       addresses: [{type: InternalIP, address: 10.255.0.$number}]}}"
     printf -- '---\n%s\n' "{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume$number},
@@ -52,5 +52,6 @@ start_cluster() {
   coredns >coredns.log 2>&1 &
   # The pods' user may not be able to read the original.
   cp --remove-destination "$(realpath bin/lictor)" bin/lictor
+  echo 0 >start-delay
   python3 "$(dirname "${BASH_SOURCE[0]}")/kubelet.py" $host >kubelet.log 2>&1 &
 }

@@ -9,6 +9,9 @@ image:
 # The Secret of `lictor secure init -secret`. By default it has the name of the release.
 secret: ""
 
+# Of all objects and pods.
+commonLabels: {}
+
 # Of all pods. Set the three numbers to null where the platform assigns them.
 securityContext:
   runAsUser: 10001
@@ -16,7 +19,7 @@ securityContext:
   fsGroup: 10001
 
 server:
-  # Before you lower it, see "Remove a server" in docs/kubernetes.md.
+  # A change restarts no server. See "Scale the servers" in docs/kubernetes.md.
   replicas: 3
   # false lets servers share a node, as in a test cluster.
   separateNodes: true
@@ -25,30 +28,56 @@ server:
   storageClass: ""
   # More agent configuration. It is part of the pods' command, so it must hold no secrets.
   config: {}
+  # More flags. Unlike in `config`, $(NAME) is replaced by a variable of `extraEnv`.
+  args: []
+  # The values from here on also exist under `client`, `sync` and `tokens`.
   resources:
     requests: {cpu: 100m, memory: 128Mi}
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
+  # Of the pods.
   annotations: {}
+  labels: {}
+  # Added to the rules that keep the servers apart. A list under `podAntiAffinity` replaces the chart's list of that name.
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  serviceAccount:
+    # An account that exists already. Otherwise the chart creates one for the servers, the sync, and pods with annotations here.
+    name: ""
+    annotations: {}
 
-# The servers' HTTPS API and web UI (8501), and gRPC with TLS (8503).
+# The servers' HTTPS API and web UI (8501), and gRPC with TLS (8503). `dns` and `dnsFallback` take the same values.
 api:
   type: ClusterIP
   clusterIP: ""
   annotations: {}
+  labels: {}
+  # By port: `https` and `grpc` here, and `dns` below.
+  nodePorts: {}
+  # As in a Service, also: externalIPs, externalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP
+  # and trafficDistribution.
+  loadBalancerSourceRanges: []
 
-# The servers' DNS (53). It needs no token.
+# The DNS (53) of the servers that are part of a quorum. It needs no token.
 dns:
   type: ClusterIP
   # CoreDNS forwards only to addresses, so choose a free one of the cluster's Service range.
   clusterIP: ""
   annotations: {}
 
+# The DNS of all servers, for the time without a quorum.
+dnsFallback:
+  clusterIP: ""
+
 # A client agent on each node, behind a Service that keeps requests on their node.
 client:
   enabled: false
   config: {}
+  args: []
   resources:
     requests: {cpu: 20m, memory: 48Mi}
   nodeSelector: {}
@@ -65,9 +94,11 @@ sync:
   nodeName: k8s-sync
   # The service names that it may write. An account that may annotate a Service can claim any of them.
   servicePrefixes: [""]
-  # Lets it read Nodes, which NodePort Services need.
+  # Syncs only these namespaces, with a Role in each.
+  namespaces: []
+  # Lets it read Nodes, for NodePort Services and the regions of pods. With false and `namespaces`, it gets no ClusterRole.
   readNodes: true
-  # More flags, such as -allow-namespace=shop.
+  # More flags, such as -annotated-only.
   args: []
   resources:
     requests: {cpu: 20m, memory: 64Mi}
@@ -75,3 +106,24 @@ sync:
   tolerations: []
   priorityClassName: ""
   annotations: {}
+
+# The Job that creates the tokens of the client agents and of the sync. By default it is scheduled as the servers are.
+tokens: {}
+
+# Limits who may connect to the pods. The lists hold peers of a NetworkPolicy, such as {ipBlock: {cidr: 10.0.0.0/16}}.
+networkPolicy:
+  enabled: false
+  # Who may use the API, gRPC, DNS and metrics; anyone if it is empty. Include CoreDNS and Prometheus.
+  clients: []
+  # Agents and servers of other datacenters that are not pods of this release.
+  members: []
+
+# For the Prometheus Operator. Enabling it restarts the agents.
+serviceMonitor:
+  enabled: false
+  # A Secret whose key `token` has a token with agent:read.
+  tokenSecret: ""
+  # A name in the servers' certificate; by default RELEASE.NAMESPACE.svc.
+  serverName: ""
+  interval: ""
+  labels: {}

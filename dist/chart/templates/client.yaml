@@ -1,6 +1,10 @@
 {{- if .Values.client.enabled }}
 {{- $config := dict "ports" (dict "grpc" 8502) }}
 {{- $it := dict "root" . "component" "client" "values" .Values.client "files" (list "client.json") "config" $config "listeners" (list "http" "grpc" "dns") }}
+{{- /* Nodes send requests to a terminating pod until they have updated their rules. */}}
+{{- $_ := set $it "preStop" (list "sleep" "5") }}
+{{ include "lictor.account" $it }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "lictor.metadata" $it | nindent 2 }}
@@ -9,14 +13,14 @@ spec:
   updateStrategy:
     rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
   selector:
-    matchLabels: {{- include "lictor.labels" $it | nindent 6 }}
+    matchLabels: {{- include "lictor.selector" $it | nindent 6 }}
   template:
     {{- include "lictor.pod" $it | nindent 4 }}
           {{- include "lictor.agent" $it | nindent 10 }}
           ports:
             - {name: http, containerPort: 8500}
 ---
-{{ include "lictor.service" (dict "root" . "component" "client" "service" dict) }}
+{{ include "lictor.service" (dict "root" . "component" "client") }}
   # These ports have no TLS.
   internalTrafficPolicy: Local
   ports:

@@ -1,30 +1,42 @@
 {{- $files := list "server.json" "certificate.pem" "key.pem" }}
-{{- $config := dict "bootstrap_expect" (int .Values.server.replicas) "ports" (dict "grpc_tls" 8503) "ui_config" (dict "enabled" true) }}
+{{- $config := dict "skip_leave_on_interrupt" false "ports" (dict "grpc_tls" 8503) "ui_config" (dict "enabled" true) }}
 {{- $it := dict "root" . "component" "server" "values" .Values.server "files" $files "config" $config "listeners" (list "https" "grpc_tls" "dns") }}
+{{- $set := print .Release.Name "-server" }}
+{{- $_ := set $it "preStop" (list "sh" "-c" (.Files.Get "stop.sh") "stop.sh" .Release.Namespace $set) }}
+{{- $servers := dict "matchLabels" (include "lictor.selector" $it | fromYaml) }}
+{{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $servers }}
+{{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $zones)) }}
+{{- if .Values.server.separateNodes }}
+{{- $nodes := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $servers }}
+{{- $_ := set $apart "requiredDuringSchedulingIgnoredDuringExecution" (list $nodes) }}
+{{- end }}
+{{- $_ := set $it "affinity" (dict "podAntiAffinity" $apart) }}
+{{- $scale := dict "apiGroups" (list "apps") "resources" (list "statefulsets/scale") "resourceNames" (list $set) "verbs" (list "get") }}
+{{ include "lictor.account" $it }}
+---
+{{ include "lictor.role" (dict "root" . "component" "server" "values" .Values.server "namespace" .Release.Namespace "rules" (list $scale)) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "lictor.metadata" $it | nindent 2 }}
+data:
+  replicas: {{ int .Values.server.replicas | quote }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "lictor.metadata" $it | nindent 2 }}
 spec:
-  serviceName: {{ .Release.Name }}-server
+  serviceName: {{ $set }}
   replicas: {{ .Values.server.replicas }}
   # No server is ready before a quorum has started.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "lictor.labels" $it | nindent 6 }}
+    matchLabels: {{- include "lictor.selector" $it | nindent 6 }}
   template:
     {{- include "lictor.pod" $it | nindent 4 }}
           {{- include "lictor.agent" $it | nindent 10 }}
           ports:
             - {name: https, containerPort: 8501}
-      affinity:
-        podAntiAffinity:
-          {{- $servers := dict "matchLabels" (include "lictor.labels" $it | fromYaml) | toJson }}
-          {{- if .Values.server.separateNodes }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {{ $servers }}}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - {weight: 100, podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {{ $servers }}}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -40,7 +52,7 @@ metadata: {{- include "lictor.metadata" $it | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "lictor.labels" $it | nindent 6 }}
+    matchLabels: {{- include "lictor.selector" $it | nindent 6 }}
 ---
 {{ include "lictor.service" (dict "root" . "component" "server" "service" (dict "clusterIP" "None")) }}
   publishNotReadyAddresses: true
@@ -48,13 +60,19 @@ spec:
     - {name: server, port: 8300}
     - {name: gossip-tcp, port: 8301}
     - {name: gossip-udp, port: 8301, protocol: UDP}
+    - {name: metrics, port: 8501}
 ---
 {{ include "lictor.service" (dict "root" . "component" "server" "name" .Release.Name "service" .Values.api) }}
   ports:
-    - {name: https, port: 8501}
-    - {name: tls-grpc, port: 8503}
+    - {name: https, port: 8501{{ include "lictor.nodePort" (dict "service" .Values.api "name" "https") }}}
+    - {name: tls-grpc, port: 8503{{ include "lictor.nodePort" (dict "service" .Values.api "name" "grpc") }}}
+{{- range $suffix, $service := dict "dns" .Values.dns "dns-fallback" .Values.dnsFallback }}
+{{- $nodePort := include "lictor.nodePort" (dict "service" $service "name" "dns") }}
 ---
-{{ include "lictor.service" (dict "root" . "component" "server" "name" (print .Release.Name "-dns") "service" .Values.dns) }}
+{{ include "lictor.service" (dict "root" $ "component" "server" "name" (print $.Release.Name "-" $suffix) "service" $service) }}
+  # Without a quorum no server is ready, but each still has its last state.
+  publishNotReadyAddresses: {{ eq $suffix "dns-fallback" }}
   ports:
-    - {name: dns-tcp, port: 53, targetPort: 8600}
-    - {name: dns-udp, port: 53, targetPort: 8600, protocol: UDP}
+    - {name: dns-tcp, port: 53, targetPort: 8600{{ $nodePort }}}
+    - {name: dns-udp, port: 53, targetPort: 8600, protocol: UDP{{ $nodePort }}}
+{{- end }}

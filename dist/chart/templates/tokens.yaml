@@ -30,14 +30,28 @@
 
 {{- if or .Values.client.enabled .Values.sync.enabled }}
 {{- $values := merge (pick .Values.sync "resources") (dict "annotations" dict) (pick .Values.server "nodeSelector" "tolerations" "priorityClassName") }}
+{{- $values = mergeOverwrite (deepCopy $values) (.Values.tokens | default dict) }}
 {{- $it := dict "root" . "component" "tokens" "values" $values "files" (list "management-token" "client-token" "sync-token") }}
 {{- $pod := include "lictor.tokensPod" $it }}
-# No hook: with --wait, Helm would run it only after the pods that need it are ready. A Job is immutable, so its name has a hash.
+{{- $name := printf "%s-tokens-%s" .Release.Name (print $pod .Release.Revision | sha256sum | trunc 8) }}
+{{ include "lictor.account" $it }}
+---
+# Argo CD does not compare its hooks, so this shows it that the Job has changed.
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "lictor.metadata" $it | nindent 2 }}
+data:
+  job: {{ quote $name }}
+---
+# No hook of Helm: with --wait, Helm would run it only after the pods that need it are ready. A Job is immutable, so its name has a hash.
 apiVersion: batch/v1
 kind: Job
-{{- $name := printf "%s-tokens-%s" .Release.Name (print $pod .Release.Revision | sha256sum | trunc 8) }}
-metadata: {{- include "lictor.metadata" (set $it "name" $name) | nindent 2 }}
+metadata:
+  {{- include "lictor.metadata" (set $it "name" $name) | nindent 2 }}
+  # With `helm template` the hash stays, so the Job has to be created anew to run again.
+  annotations: {argocd.argoproj.io/hook: Sync, argocd.argoproj.io/hook-delete-policy: BeforeHookCreation}
 spec:
   activeDeadlineSeconds: 86400
+  ttlSecondsAfterFinished: 600
   template: {{- nindent 4 $pod }}
 {{- end }}
