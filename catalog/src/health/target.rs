@@ -213,7 +213,8 @@ impl Store {
                 (Test::Check(definition), created, check, Some(status))
             }
             Subject::Instance(id) => {
-                let instance = self.service(&node.name, id).filter(|instance| self.can_be_probed(instance))?;
+                let instance = self.service(&node.name, id)?;
+                let probed = self.probed_for(instance)?;
                 let (status, verdicts_apply) = self.retention.reachability(instance)?;
                 takes_verdicts = verdicts_apply;
                 let check = Check {
@@ -226,8 +227,8 @@ impl Store {
                 if self.check(&node.name, &check.id).is_some_and(|other| !other.is_reachability()) {
                     return None;
                 }
-                let host = if instance.address.is_empty() { &node.address } else { &instance.address };
-                (Test::Connect(host.clone(), instance.port), instance.create_index, check, status)
+                let host = if probed.address.is_empty() { &node.address } else { &probed.address };
+                (Test::Connect(host.clone(), probed.port), instance.create_index, check, status)
             }
             Subject::Node | Subject::Check(_) => return None,
         };

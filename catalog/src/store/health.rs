@@ -114,13 +114,13 @@ impl Store {
         }
     }
 
-    /// Whether monitors may expect to reach it. A program behind a proxy should listen only on loopback.
-    pub(crate) fn can_be_probed(&self, instance: &Service) -> bool {
-        let is_behind_proxy = || {
-            let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
-            proxies.any(|proxy| destination_of(proxy) == Some(instance.id.folded()))
-        };
-        instance.port != 0 && (self.feature_level < LIVENESS_LEVEL || !is_behind_proxy())
+    /// What monitors connect to for an instance. A program behind a proxy should listen only on loopback.
+    pub(crate) fn probed_for<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
+        let (name, node) = (instance.name.folded(), instance.node.folded());
+        let mut proxies = self.services.in_mesh_on(&name, &node);
+        let proxy = proxies.find(|proxy| destination_of(proxy) == Some(instance.id.folded()));
+        let probed = proxy.filter(|_| self.feature_level >= LIVENESS_LEVEL).map_or(instance, |proxy| proxy);
+        (instance.port != 0 && probed.port != 0).then_some(probed)
     }
 
     pub(crate) fn marker(&self, instance: &Service) -> Option<Arc<Check>> {
@@ -206,7 +206,8 @@ impl Store {
         let Some(probe) = self.checks.of_instance(node, id).iter().find(|check| check.is_reachability()) else {
             return;
         };
-        let pool = self.services.get(node, id).filter(|one| self.can_be_probed(one)).and_then(|one| self.pool_of(one));
+        let pool =
+            self.services.get(node, id).filter(|one| self.probed_for(one).is_some()).and_then(|one| self.pool_of(one));
         if !pool.is_some_and(|pool| self.retention.settings_of(&pool).is_probed) {
             self.remove_check(node, &probe.id.folded(), change);
             self.edit_row(key, change, |row| row.reachability = None);
@@ -288,7 +289,7 @@ impl Store {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
         }
         if self.feature_level >= LIVENESS_LEVEL {
-            row.reachability = row.reachability.filter(|_| self.can_be_probed(instance));
+            row.reachability = row.reachability.filter(|_| self.probed_for(instance).is_some());
         }
         Some(row)
     }

@@ -269,17 +269,20 @@ fn a_typed_verdict_keeps_its_target() {
 }
 
 #[test]
-fn monitors_test_the_proxy_of_an_instance_instead_from_level_14_on() {
+fn monitors_test_an_instance_at_its_proxy_from_level_14_on() {
     let mut mesh = Mesh::with_minimum("0", 1);
     mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
     mesh.set("lictor-probe", "true").unwrap();
-    mesh.apply(mesh.verdict("0", Decision::Status(Status::Critical, String::new())));
     let proxy = json!({"DestinationServiceName": "web", "DestinationServiceID": "web"}).to_string();
     let proxy =
         Service { name: "proxy".into(), port: 81, kind: ServiceKind::ConnectProxy, proxy, ..Service::default() };
     mesh.on_node(0, Some(proxy), Check { id: "node".into(), status: Status::Passing, ..Check::default() });
-    assert_eq!(passing(&mesh.0).1, ["0"]);
-    assert_eq!(Vec::from_iter(mesh.0.targets_on("0").iter().map(|target| &*target.check().id)), ["_reachable:proxy"]);
+    let targets = mesh.0.targets_on("0");
+    assert_eq!(
+        Vec::from_iter(targets.iter().map(|target| &*target.check().id)),
+        ["_reachable:proxy", "_reachable:web"]
+    );
+    assert!(targets.iter().all(|target| matches!(target.test(), lictor_catalog::health::Test::Connect(_, 81))));
 }
 
 #[test]
