@@ -4,6 +4,7 @@ image:
   # By default the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
+  # Such as [{name: registry}].
   pullSecrets: []
 
 # The Secret of `lictor secure init -secret`. By default it has the name of the release.
@@ -96,7 +97,8 @@ sync:
   servicePrefixes: [""]
   # Syncs only these namespaces, with a Role in each.
   namespaces: []
-  # Lets it read Nodes, for NodePort Services and the regions of pods. With false and `namespaces`, it gets no ClusterRole.
+  # Lets it read Nodes, for NodePort Services and the regions of pods. With false and `namespaces`, it gets no ClusterRole,
+  # and cannot recognize its cluster: an existing sync then needs a new `nodeName`.
   readNodes: true
   # More flags, such as -annotated-only.
   args: []

@@ -233,6 +233,8 @@ impl HealthEntry {
             kind: ServiceKind::parse(&service.kind).filter(|kind| *kind == ServiceKind::Typical)?,
             name: service.service.into(),
             tags: service.tags.unwrap_or_default(),
+            // Only these select a port. A change of other meta must not wake every client.
+            meta: service.meta.into_iter().flatten().filter(|(key, _)| key.starts_with("port-")).collect(),
             address: service.address,
             port: service.port,
             weights: service

@@ -70,11 +70,11 @@ spec:
   imagePullSecrets: {{ toJson $image.pullSecrets }}
   nodeSelector: {{ toJson .values.nodeSelector }}
   tolerations: {{ toJson .values.tolerations }}
-  affinity: {{ merge (.values.affinity | default dict | deepCopy) (.affinity | default dict) | toJson }}
+  affinity: {{ mergeOverwrite (.affinity | default dict | deepCopy) (.values.affinity | default dict) | toJson }}
   topologySpreadConstraints: {{ .values.topologySpreadConstraints | default list | toJson }}
   priorityClassName: {{ quote .values.priorityClassName }}
   {{- $restricted := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-  securityContext: {{ mergeOverwrite $restricted .root.Values.securityContext | toJson }}
+  securityContext: {{ mergeOverwrite $restricted (.root.Values.securityContext | default dict) | toJson }}
   volumes:
     - name: secret
       secret:

@@ -30,6 +30,7 @@
 
 {{- if or .Values.client.enabled .Values.sync.enabled }}
 {{- $values := merge (pick .Values.sync "resources") (dict "annotations" dict) (pick .Values.server "nodeSelector" "tolerations" "priorityClassName") }}
+{{- $_ := set $values "affinity" (pick (.Values.server.affinity | default dict) "nodeAffinity") }}
 {{- $values = mergeOverwrite (deepCopy $values) (.Values.tokens | default dict) }}
 {{- $it := dict "root" . "component" "tokens" "values" $values "files" (list "management-token" "client-token" "sync-token") }}
 {{- $pod := include "lictor.tokensPod" $it }}

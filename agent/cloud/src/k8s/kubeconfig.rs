@@ -134,6 +134,10 @@ fn unsupported(cluster: &Cluster, user: Option<&User>) -> Option<&'static str> {
         Some("has auth-provider, which is not supported: use an exec plugin, such as kubelogin")
     } else if user.as_user_extra.as_ref().is_some_and(|extra| !extra.is_empty()) {
         Some("has as-user-extra, which is not supported: remove it")
+    } else if given(&user.r#as).is_none()
+        && user.as_groups.iter().flatten().chain(&user.as_uid).any(|it| !it.is_empty())
+    {
+        Some("has as-groups or as-uid without as: name the user too")
     } else if user.exec.as_ref().is_some_and(|exec| exec.interactive_mode.as_deref() == Some("Always")) {
         Some("has a plugin that needs a terminal (interactiveMode: Always): use other credentials")
     } else {

@@ -23,8 +23,8 @@ pub(super) enum CatalogError {
     #[error("the node {0} was not created by a Kubernetes sync: choose another -node-name")]
     ForeignNode(String),
     #[error(
-        "the node {0} belongs to another Kubernetes cluster: give each cluster its own -node-name, or deregister the node \
-         if that cluster is gone"
+        "the node {0} belongs to another Kubernetes cluster: give each cluster its own -node-name. If that cluster is \
+         gone, or is this one, register the node again with only the meta external-source"
     )]
     OtherCluster(String),
     #[error(

@@ -15,7 +15,7 @@ const NAMESPACE_KEY: &str = "external-k8s-cluster-uid";
 const SERVICE_KEY: &str = "external-k8s-cluster";
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot read {kind}: {cause}")]
+#[error("cannot watch {kind}: {cause}")]
 pub(super) struct ReadError {
     kind: &'static str,
     cause: Error,
@@ -74,7 +74,7 @@ pub(super) struct ClusterId {
 
 impl ClusterId {
     pub(super) async fn read(cluster: &Cluster) -> Result<Self, ReadError> {
-        let namespace = if_permitted("the namespace kube-system", cluster.uid("api/v1/namespaces/kube-system").await)?;
+        let namespace = if_permitted("kube-system", cluster.uid("api/v1/namespaces/kube-system").await)?;
         let services = if_permitted("services", cluster.select(&services("default"), OWN, decode).await)?;
         Ok(Self { namespace, service: services.as_ref().and_then(own_service).map(str::to_owned) })
     }

@@ -75,6 +75,14 @@ impl Registration {
         [NAMESPACE, SERVICE].map(|key| self.meta.get(key).cloned().unwrap_or_default()).into()
     }
 
+    /// The output of its check while that fails.
+    pub(super) fn failure(&self) -> &'static str {
+        match self.meta.contains_key("external-k8s-ref-name") {
+            true => "The pod is not ready, or is terminating",
+            false => "No ready pod serves this address",
+        }
+    }
+
     pub(super) fn check_id(&self) -> String {
         format!("{}/{}", self.owner().0, self.id)
     }
@@ -266,7 +274,9 @@ impl<'a> Template<'a> {
             Some(NamedPort { name: port.name.clone(), port: number, default: false })
         };
         let mut ports: Vec<_> = self.ports.iter().filter_map(named).collect();
-        let Some(first) = ports.iter_mut().find(|named| named.port == default) else { return Vec::new() };
+        let is_default =
+            |named: &&mut NamedPort| self.port.map_or(named.port == default, |port| port.name == named.name);
+        let Some(first) = ports.iter_mut().find(is_default) else { return Vec::new() };
         first.default = true;
         ports
     }

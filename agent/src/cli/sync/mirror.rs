@@ -206,7 +206,7 @@ impl Mirror {
         for (check, passes) in row.checks.iter().filter(|new| is_new || !stored.contains(new)) {
             let (status, output) = match passes {
                 true => ("passing", "Kubernetes health checks passing"),
-                false => ("critical", "No ready pod serves this address"),
+                false => ("critical", registration.failure()),
             };
             let check = json!({
                 "Node": self.node, "CheckID": check, "Name": "Kubernetes Readiness Check", "Type": CHECK_TYPE,

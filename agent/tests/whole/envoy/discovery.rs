@@ -220,7 +220,12 @@ async fn clients_see_what_their_token_and_the_dns_settings_allow() {
 
     let ca_flag = format!("-grpc-ca-file={}", mesh.secure.folder.join("operator/consul-agent-ca.pem").display());
     let mut over_tls = Caller::new(&python, server, &["-token", &mesh.secure.root, &ca_flag]);
-    for (name, result) in [("web2.web.service.dc1.consul:80", "web2"), ("absent", "UNAVAILABLE")] {
+    let ports = json!([{"Name": "http", "Port": 1, "Default": true}, {"Name": "grpc", "Port": 9090}]);
+    let synced = json!({"Service": "synced", "Ports": ports, "Meta": {"port-grpc": "90"}});
+    let synced = json!({"Node": "sync", "Address": mesh.secure.cluster.ip(20), "Service": synced});
+    mesh.secure.admin_request("PUT", "/v1/catalog/register", synced).await;
+    for (name, result) in [("synced:90", "web1"), ("web2.web.service.dc1.consul:80", "web2"), ("absent", "UNAVAILABLE")]
+    {
         over_tls.targets = vec![format!("xds:///{name}")];
         over_tls.expect(&[result]).await;
     }
