@@ -154,6 +154,7 @@ impl<'a> Runner<'a> {
             catalog: Catalog { sequencer: Some(&sequencer), ..self.catalog },
             cluster: ClusterId::default(),
             identified_lists: 0,
+            own_service: None,
             mirror: Mirror::new(&self.catalog.settings.node),
             next_refresh: now(),
             is_filtered: false,
@@ -222,6 +223,8 @@ struct Writer<'a> {
     cluster: ClusterId,
     /// The number of lists that are known to be of that cluster.
     identified_lists: u64,
+    /// As the watch had reported it then.
+    own_service: Option<String>,
     mirror: Mirror,
     next_refresh: Instant,
     is_filtered: bool,
@@ -302,15 +305,16 @@ impl Writer<'_> {
             if id != self.cluster {
                 self.catalog.claim(&id, &id).await?;
             }
-        } else if own_service.is_some() && own_service != id.service {
+        } else if own_service.is_some() && own_service != self.own_service {
             // One watch has seen both Services, so they are of the same cluster.
-            id.service = own_service;
+            id.service.clone_from(&own_service);
             self.catalog.claim(&id, &self.cluster).await?;
         } else {
             return Ok(false);
         }
         self.cluster = id;
         self.identified_lists = lists;
+        self.own_service = own_service;
         Ok(true)
     }
 
