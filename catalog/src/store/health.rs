@@ -116,8 +116,7 @@ impl Store {
 
     /// What monitors connect to for an instance. A program behind a proxy should listen only on loopback.
     pub(crate) fn probed_for<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
-        let (name, node) = (instance.name.folded(), instance.node.folded());
-        let mut proxies = self.services.in_mesh_on(&name, &node);
+        let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
         let proxy = proxies.find(|proxy| destination_of(proxy) == Some(instance.id.folded()));
         let probed = proxy.filter(|_| self.feature_level >= LIVENESS_LEVEL).map_or(instance, |proxy| proxy);
         (instance.port != 0 && probed.port != 0).then_some(probed)

@@ -202,7 +202,8 @@ impl Watches {
             cluster.watch(NODES, Node::decode, |event| source().apply_node(event)).await
         };
         let watch = async |scope: &String| {
-            let (services, slices) = (cluster::services(scope), cluster::slices(scope));
+            let services = cluster::services(scope);
+            let slices = cluster::slices(scope);
             tokio::select! {
                 never = cluster.watch(&services, decode, |event| source().apply_service(scope, event)) => never,
                 never = cluster.watch(&slices, Slice::decode, |event| source().apply_slice(scope, event)) => never,
