@@ -172,13 +172,12 @@ impl Poll {
         let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
         let is_output_due =
             check.output.is_empty() || self.written.is_none_or(|time| now.since(time) >= OUTPUT_INTERVAL);
-        let recorded = self.target.contact();
         let has_new_contact = if is_typed {
-            votes.clone().all(|vote| vote.contact != recorded)
+            votes.clone().all(|vote| vote.contact != self.target.contact())
         } else {
             // Only the output can show a closed port then.
-            let is_closed = recorded == Contact::Closed;
-            is_ranked && has_new_output && votes.clone().all(|vote| (vote.contact == Contact::Closed) != is_closed)
+            let is_closed = |output: &str| Contact::from_output(&check.kind, output) == Contact::Closed;
+            has_new_output && votes.clone().all(|vote| is_closed(&vote.finding.text) != is_closed(&check.output))
         };
         let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
         let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
