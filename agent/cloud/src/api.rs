@@ -5,7 +5,7 @@ use crate::client::{Client, ClientError, Limits};
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use reqwest::Url;
-use serde::de::{Deserialize, DeserializeOwned};
+use serde::Deserialize;
 use std::time::Duration;
 
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(15), size: 16 << 20 };
@@ -52,16 +52,6 @@ impl Api {
             }
             _ => Error::Status { api, status },
         }
-    }
-
-    /// Reads a JSON resource.
-    pub(crate) async fn get<T: DeserializeOwned>(
-        self,
-        client: &Client,
-        url: &Url,
-        token: Option<&str>,
-    ) -> Result<T, Error> {
-        self.decode(&self.send(client, get(url, token)?).await?)
     }
 
     pub(crate) fn decode<'a, T: Deserialize<'a>>(self, body: &'a [u8]) -> Result<T, Error> {

@@ -99,7 +99,7 @@ impl Compute {
         pages(|token| async move {
             let query = [("filter", filter), ("fields", Some(fields)), ("pageToken", token.as_deref())];
             let url = api::url(&self.endpoint, path, &query)?;
-            let list: List<T> = API.get(&self.client, &url, Some(&self.token)).await?;
+            let list: List<T> = API.decode(&API.send(&self.client, api::get(&url, Some(&self.token))?).await?)?;
             Ok(Page { items: list.items.into_iter().filter_map(convert).collect(), next: list.next_page_token })
         })
         .await
