@@ -50,8 +50,8 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
             other_connections += lock(host.pool.get().unwrap()).keys().filter(|(to, _)| Some(*to) != home).count();
         }
     }
-    // The simulation's certificates are short-lived, and each renewal at any server leaves a connection for two samples.
-    assert!(other_connections <= 4 * CLIENTS.len(), "{other_connections}");
+    // Each agent renews its short-lived certificate about three times, at a random server. That leaves a connection for two samples.
+    assert!(other_connections <= 3 * 2 * CLIENTS.len(), "{other_connections}");
 }
 
 #[test]
