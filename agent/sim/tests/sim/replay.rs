@@ -9,8 +9,9 @@ use std::sync::{Mutex, OnceLock};
 /// Seeds of simulation runs that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken
 /// over and given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot
 /// that arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76),
-/// which does not happen in the first twenty. With Paxos, only seed 47 has a client agent that returns.
-const REGRESSION_SEEDS: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
+/// which does not happen in the first twenty. With Paxos, only seed 47 has a client agent that returns, and only 22
+/// a damaged disk.
+const REGRESSION_SEEDS: [u64; 10] = [22, 47, 38, 67, 76, 162, 185, 382, 608, 776];
 
 /// Number of simulation runs by default.
 pub(crate) const DEFAULT_RUNS: u64 = 20;
