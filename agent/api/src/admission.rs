@@ -243,7 +243,7 @@ pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
     }
 }
 
-fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
+pub(crate) fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
     // Only a valid token counts, or random ones would give a caller any number of turns.
     let resolver = host.speakers();
     let caller = match (resolver.enabled(), host.facts().config.server) {

@@ -187,9 +187,19 @@ pub(crate) async fn route<H: Host>(
             Ok(caller) => {
                 let node = &host.facts().node_name;
                 match request.route.permission.permit(&caller.may, node, &request.rest) {
+                    // The token may have been copied from Consul meanwhile.
+                    Ok(()) if view.store.defers_to_consul() => return Ok((caller, host.view())),
                     Ok(()) => return Ok((caller, view)),
                     Err(right) => denied(&caller, &right, request.route.permission),
                 }
+            }
+            // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
+            Err(_)
+                if view.store.defers_to_consul()
+                    && request.route.is_among(&["/v1/operator/bridge"])
+                    && Box::pin(consul::is_management_token(host, &request.secret)).await =>
+            {
+                return Ok((host.speakers().anyone(), view));
             }
             Err(reason) => token_error(reason, request.route.permission),
         };

@@ -1,12 +1,12 @@
 //! The operator's requests about the bridge to Consul. They change its phase, and the leader's task does the work.
 
 use crate::call::{Method, Reply};
-use crate::forward::consul::{Consul, ConsulError};
+use crate::forward::consul::{Consul, ConsulError, connection_limit};
 use crate::forward::{RequestContext, confirmed_view, proposal_attempt};
 use crate::host::{Attempt, Host};
 use crate::http::bridge::{self, Connection, Status};
 use crate::http::{self, refusal, wire};
-use crate::state::bridge::Findings;
+use crate::state::bridge::{Findings, Link};
 use lictor_base::time::Instant;
 use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
 use lictor_catalog::{Command, Outcome, Store};
@@ -33,6 +33,11 @@ enum BridgeError {
     Consul(String, ConsulError),
     #[error("{0} is not a server of Consul in the datacenter {1}")]
     NoServer(String, String),
+    #[error(
+        "{0} allows only {1} connections from one address: raise limits.http_max_conns_per_client on Consul's servers to at least {min}",
+        min = Link::LIMIT_MIN
+    )]
+    Limit(String, usize),
     #[error("the move cannot finish: {0}")]
     Blocked(String),
 }
@@ -97,36 +102,63 @@ fn report_status(bridge: Option<&Bridge>, findings: &Findings, now: Instant) -> 
         machines: findings.machines.clone(),
         lag_ms: findings.compared.and_then(|at| now.since(at).as_millis().try_into().ok()),
         problems: findings.all_problems(),
+        notices: findings.notices.clone(),
         blockers: findings.blockers.clone().unwrap_or_else(unknown),
         warning: findings.warning.clone(),
         last_error: findings.last_error.clone(),
     }
 }
 
+/// Starts the bridge, or replaces its connection.
 async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> Result<Command, BridgeError> {
-    let config = &host.facts().config;
-    match store.bridge() {
-        Some(_) if !store.defers_to_consul() => return Err(BridgeError::Finished),
-        None if !store.is_unused_since_restore() => return Err(BridgeError::OwnData),
+    let current = store.bridge().and_then(|bridge| Consul::of(host, bridge));
+    let mut phase = Phase::Running;
+    match (store.bridge(), &current) {
+        // It still needs a token, to report later writes.
+        (Some(bridge), Some(consul))
+            if matches!(bridge.phase(), Phase::Finished(_)) && consul.verify_access().await.is_err() =>
+        {
+            phase = bridge.phase();
+        }
+        (Some(_), _) if !store.defers_to_consul() => return Err(BridgeError::Finished),
+        (None, _) if !store.is_unused_since_restore() => return Err(BridgeError::OwnData),
         _ if store.replication().is_some() => return Err(BridgeError::Secondary),
-        _ if !(1..=ADDRESSES_MAX).contains(&connection.addresses.len()) => return Err(BridgeError::Addresses),
         _ => {}
     }
-    for address in connection.addresses.clone() {
+    let known = current.as_ref().map_or(&[][..], Consul::addresses);
+    let mut result = Err(BridgeError::Addresses);
+    for address in connection.addresses.iter().filter(|_| connection.addresses.len() <= ADDRESSES_MAX) {
         let single = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
-        let consul = Consul::new(host, single).ok_or(BridgeError::NotRunning)?;
-        let failed = |error| BridgeError::Consul(lictor_base::redact::url(&address), error);
-        consul.verify_access().await.map_err(failed)?;
-        // The address must be a server's: a client agent filters its member list by cached permissions.
-        let (agent, _) = consul.get("agent/self", 0).await.map_err(failed)?;
-        let agent = &agent["Config"];
-        let (leader, _) = consul.get("status/leader", 0).await.map_err(failed)?;
-        let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
-        if agent["Server"] != true || agent["Datacenter"] != *config.datacenter || is_own {
-            return Err(BridgeError::NoServer(lictor_base::redact::url(&address), config.datacenter.clone()));
+        match verify_server(host, single, current.is_some()).await {
+            // The failure of one server must not prevent a new token.
+            Err(error @ BridgeError::Consul(_, ConsulError::Unreachable(_))) if known.contains(address) => {
+                result = result.or(Err(error));
+            }
+            index => result = Ok(index?),
         }
-        connection.index = consul.index().await.map_err(failed)?;
     }
-    let set = BridgeCommand::Set(Phase::Running, serde_json::json!(connection).to_string().into());
+    connection.index = result?;
+    let set = BridgeCommand::Set(phase, serde_json::json!(connection).to_string().into());
     Ok(Command::Bridge(store.bridge().map(|bridge| bridge.index()), set))
+}
+
+/// Checks a connection with one address, and returns Consul's index.
+async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bool) -> Result<u64, BridgeError> {
+    let datacenter = &host.facts().config.datacenter;
+    let address = lictor_base::redact::url(&connection.addresses.concat());
+    let failed = |error| BridgeError::Consul(address.clone(), error);
+    let link = Link::default();
+    let consul = Consul::trial(host, connection, &link).ok_or(BridgeError::NotRunning)?;
+    consul.verify_access().await.map_err(failed)?;
+    // The address must be a server's: a client agent filters its member list by cached permissions.
+    let (agent, _) = consul.get("agent/self", 0).await.map_err(failed)?;
+    let (leader, _) = consul.get("status/leader", 0).await.map_err(failed)?;
+    let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
+    if agent["Config"]["Server"] != true || agent["Config"]["Datacenter"] != **datacenter || is_own {
+        return Err(BridgeError::NoServer(address, datacenter.clone()));
+    }
+    match connection_limit(&agent) {
+        Some(limit) if limit < Link::LIMIT_MIN && !is_running => Err(BridgeError::Limit(address, limit)),
+        _ => consul.index().await.map_err(failed),
+    }
 }

@@ -34,7 +34,9 @@ use crate::rpc::{Answered, Forwarded};
 use crate::{admission, wan};
 use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
 use read::read;
+use std::sync::Arc;
 use write::{act, write};
 
 /// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
@@ -185,8 +187,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     Ok(composite::with_default_policy(host, request, reply))
 }
 
-/// One attempt: forwards the request if it belongs elsewhere, and otherwise authorizes it, runs its handler and
-/// executes the plan.
+/// One attempt: forwards the request if it belongs elsewhere, and otherwise executes it.
 async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     if let Some(destination) = wan::destination(host, request) {
         return Box::pin(wan::forward(host, request, destination)).await;
@@ -195,14 +196,16 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         // Boxed, so that it does not make the queries that wait at a server larger.
         return Box::pin(cached::attempt(host, request)).await;
     }
-    let mut view = host.view();
-    if view.store.defers_to_consul() && consul::owns_route(request.route) {
+    let view = host.view();
+    if view.store.defers_to_consul() {
         drop(view);
-        if let Some(attempt) = Box::pin(consul::forward(host, request)).await {
-            return attempt;
-        }
-        view = host.view();
+        return Box::pin(consul::attempt(host, request)).await;
     }
+    execute(host, view, request).await
+}
+
+/// Authorizes a request, runs its handler and executes the plan.
+async fn execute<H: Host>(host: &H, view: Arc<View>, request: &RequestContext<'_>) -> Attempt<Reply> {
     let (caller, view) = match authorize::route(host, view, request).await {
         Ok(authorized) => authorized,
         Err(result) => return result,

@@ -36,6 +36,9 @@ pub struct Status {
     /// The time since both catalogs were last compared.
     pub lag_ms: Option<u64>,
     pub problems: Vec<String>,
+    /// What works now, but may become a problem.
+    #[serde(default)]
+    pub notices: Vec<String>,
     /// Why the move cannot finish now.
     pub blockers: Vec<String>,
     /// Why finishing now may be unsafe.
@@ -52,6 +55,9 @@ pub struct Machines {
     pub consul: Vec<String>,
     pub lictor: Vec<String>,
     pub both: Vec<String>,
+    /// They run lictor, but their mirrors in Consul are not complete yet.
+    #[serde(default)]
+    pub moving: Vec<String>,
 }
 
 /// The handler of all routes of the bridge. It sends the request to the leader, where `dispatch/bridge.rs` serves it.

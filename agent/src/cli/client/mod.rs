@@ -5,7 +5,7 @@ mod file_body;
 mod options;
 
 pub(crate) use error::{ClientError, causes};
-pub(crate) use options::{Options, leader_options, options, server_options};
+pub(crate) use options::{Options, leader_options, options, read_token, server_options};
 
 use super::progress::Progress;
 use crate::cli::os;
@@ -215,7 +215,7 @@ impl Client {
         let Some(path) = self.options.token_file.as_ref().filter(|path| path.is_file() || !path.exists()) else {
             return Ok(false);
         };
-        let token = options::read_token(path)?;
+        let token = read_token("-token-file", path)?;
         let new_token = || lock(&self.new_token);
         if token.is_empty() || token == *new_token().as_ref().unwrap_or(&self.options.token) {
             return Ok(false);

@@ -106,7 +106,7 @@ impl Options {
         if let Some(path) =
             flag_or_variable("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
         {
-            let secret = read_token(options.token_file.insert(path.into()))?;
+            let secret = read_token("-token-file", options.token_file.insert(path.into()))?;
             // An empty file is ignored.
             if !secret.is_empty() {
                 options.token = secret;
@@ -264,10 +264,10 @@ fn without_port(name: String) -> String {
     }
 }
 
-pub(super) fn read_token(path: &Path) -> Result<String, ClientError> {
-    let token = String::from_utf8_lossy(&read_file("-token-file", path)?).trim().to_owned();
+pub(crate) fn read_token(option: &'static str, path: &Path) -> Result<String, ClientError> {
+    let token = String::from_utf8_lossy(&read_file(option, path)?).trim().to_owned();
     let problem = format!("{} must hold only the token, on one line", path.display());
-    (!token.contains(['\r', '\n', '\0'])).then_some(token).ok_or(ClientError::Option { option: "-token-file", problem })
+    (!token.contains(['\r', '\n', '\0'])).then_some(token).ok_or(ClientError::Option { option, problem })
 }
 
 fn read_file(option: &'static str, path: &Path) -> Result<Vec<u8>, ClientError> {

@@ -1,8 +1,8 @@
 //! `migrate bridge`: starts, shows and ends the bridge that lictor's leader runs.
 
 use super::Verb;
-use crate::cli::args::{flag_values, is_on, texts};
-use crate::cli::client::{self, Client};
+use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
+use crate::cli::client::{self, Client, ClientError};
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const PATH: &str = "/v1/operator/bridge";
+const UNKNOWN_TOKEN: &str = "If the token is newer than the restored snapshot, pass it as -from-token, and an older \
+                             management token as -token";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// About ten minutes, and the failures in a row that an election can cause.
 const POLLS_MAX: u32 = 2400;
@@ -28,16 +30,29 @@ pub(super) const VERBS: &[Verb] = &[
 
 fn start_arguments(command: Command) -> Command {
     let from = texts("from", "ADDRESS", "The HTTP address of a Consul server, https:// for TLS; once for each");
-    client::options(command.arg(from.required(true))).after_help(
+    let token = text("from-token", "VALUE", "The token for Consul, if it is not the one for lictor");
+    let token_file =
+        text("from-token-file", "FILE", "File that holds the token for Consul").conflicts_with("from-token");
+    client::options(command.args([from.required(true), token, token_file])).after_help(
         "Restore a snapshot of Consul first. lictor's servers store the token, the CA and the client certificate of this\n\
          command, and use them for Consul. The token must have the policy global-management.",
     )
 }
 
 fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let connection = environment.client_options(matches)?.into_connection(&flag_values(matches, "from"))?;
+    let mut connection = environment.client_options(matches)?.into_connection(&flag_values(matches, "from"))?;
+    let stored =
+        flag_value(matches, "from-token-file").map(|path| client::read_token("-from-token-file", path.as_ref()));
+    if let Some(token) = stored.transpose()?.or_else(|| flag_value(matches, "from-token")) {
+        connection.token = token;
+    }
     let client = environment.client(matches)?;
-    client.send_ok(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes())?;
+    client.send_ok(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes()).map_err(
+        |error| match error {
+            ClientError::Status { status: 403, missing_rule: None, .. } => CommandError::context(UNKNOWN_TOKEN)(error),
+            _ => error.into(),
+        },
+    )?;
     Ok(format_status(&wait(&client, is_known)?))
 }
 
@@ -125,9 +140,9 @@ fn format_status(status: &Status) -> Output {
     let mut lines = vec![("Bridge", status.phase.clone())];
     lines.extend(status.lag_ms.map(|lag| ("Lag", format!("{}.{} s", lag / 1000, lag % 1000 / 100))));
     if let Some(machines) = &status.machines {
-        for (side, names) in
-            [("In Consul", &machines.consul), ("In lictor", &machines.lictor), ("In both", &machines.both)]
-        {
+        let moving = Some(("Moving", &machines.moving)).filter(|(_, names)| !names.is_empty());
+        let sides = [("In Consul", &machines.consul), ("In lictor", &machines.lictor), ("In both", &machines.both)];
+        for (side, names) in sides.into_iter().chain(moving) {
             lines.push((
                 side,
                 if names.is_empty() { "0".to_owned() } else { format!("{} ({})", names.len(), names.join(", ")) },
@@ -135,6 +150,7 @@ fn format_status(status: &Status) -> Output {
         }
     }
     lines.extend(status.problems.iter().map(|problem| ("Problem", problem.clone())));
+    lines.extend(status.notices.iter().map(|notice| ("Notice", notice.clone())));
     lines.extend(status.warning.iter().map(|warning| ("Warning", warning.clone())));
     lines.extend(status.last_error.iter().map(|error| ("Last error", error.clone())));
     lines.extend(status.blockers.iter().map(|blocker| ("Finish", format!("blocked, as {blocker}"))));

@@ -3,29 +3,26 @@
 //! A response is returned only if a quorum confirms afterwards that the import has not begun. The imported snapshot
 //! therefore has every acknowledged write, however late a server learns of the import.
 
+mod home;
+mod originals;
+
+use crate::admission::requester_of;
 use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT, escape};
 use crate::forward::{RequestContext, Wait, confirmed_view, with_retries};
 use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
-use crate::http::route::Route;
-use crate::http::{Context, session};
+use crate::http::Context;
+use crate::state::admission::Class;
 use crate::state::bridge::SendError;
+use home::{CA, Home, SEQUENCER};
 use lictor_catalog::bridge::{MIRROR, Phase};
+use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
-use lictor_catalog::{Command, SessionCommand, Store};
+use lictor_catalog::{Command, Index, SessionCommand, Status, Store};
 use serde_json::{Value, json};
 use std::time::Duration;
+use uuid::Uuid;
 
-const SEQUENCER: &str = "/v1/lock/sequencer/";
-const CATALOG: &str = "/v1/catalog/";
-/// Consul lacks this part of it.
-const INSTANCES: &str = "/v1/catalog/instances/";
-const CA: &str = "/v1/connect/ca/configuration";
-/// Routes whose data has no local copy: both reads and writes go to Consul.
-const REMOTE: [&str; 6] =
-    ["/v1/kv/", "/v1/session/", "/v1/txn", SEQUENCER, "/v1/acl/auth-method", "/v1/acl/binding-rule"];
-/// Routes whose data is copied here: only writes go to Consul.
-const COPIED: [&str; 4] = ["/v1/acl/", "/v1/config", "/v1/connect/intentions", "/v1/query"];
 /// How long a request waits for the import.
 const HOLD_MAX: Duration = Duration::from_secs(45);
 /// How often a waiting query checks whether Consul still owns the data.
@@ -35,10 +32,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MIRROR_POLLS: u32 = 30;
 const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
+const DIVIDED: &str = "until the move from Consul has finished, a transaction that writes to the node of a lictor agent \
+                       can name only such nodes, and no keys: divide it";
+const NOT_UNDERSTOOD: &str = "Consul's response is not understood";
 
-pub(super) fn owns_route(route: &Route) -> bool {
-    let is_catalog = route.is_among(&[CATALOG]) && !route.is_among(&[INSTANCES]);
-    route.is_among(&REMOTE) || (!route.only_reads() && (route.is_among(&COPIED) || route.is_among(&[CA]) || is_catalog))
+/// One attempt at a server, while Consul owns some of the data.
+pub(super) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    let forwarded = match home::of(host, request) {
+        Home::Lictor => None,
+        Home::Consul => forward(host, request, false).await,
+        Home::Copied => forward(host, request, true).await,
+        // A stopped bridge leaves only the copies.
+        Home::Originals(_) if phase(&host.view().store) == Some(Phase::Stopped) => None,
+        Home::Originals(rows) => Some(originals::read(host, request, rows).await),
+        Home::Divided => Some(Attempt::Done(Reply::text(400, DIVIDED))),
+    };
+    match forwarded {
+        Some(attempt) => attempt,
+        None => Box::pin(super::execute(host, host.view(), request)).await,
+    }
 }
 
 fn phase(store: &Store) -> Option<Phase> {
@@ -46,12 +58,14 @@ fn phase(store: &Store) -> Option<Phase> {
 }
 
 /// `None` if this cluster owns the data.
-pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Attempt<Reply>> {
+async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool) -> Option<Attempt<Reply>> {
     let failed = |text: &str| Some(Attempt::Done(Reply::text(500, text)));
     let is_read = request.route.only_reads();
-    if request.route.is_among(&[CATALOG]) && is_for_own_node(host, request.call) {
-        return None;
-    }
+    let class = match request.route.pattern.template() {
+        "/v1/session/renew/{session}" => Class::Health,
+        _ if is_read => Class::Read,
+        _ => Class::Write,
+    };
     loop {
         if !await_store(host, HOLD_MAX, |store| !matches!(phase(store), Some(Phase::Holding | Phase::Importing))).await
         {
@@ -61,15 +75,14 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         let consul = match (bridge.phase(), Consul::of(host, &bridge)) {
             (Phase::Finished(_) | Phase::Closed, _) => return None,
             (Phase::Stopped, _) | (_, None) => return failed(STOPPED),
-            (_, Some(consul)) => consul,
+            (_, Some(consul)) => consul.for_client(class, requester_of(host, request)),
         };
         let is_over = async {
             while !is_read || phase(&host.view().store) == Some(Phase::Running) {
                 sleep(host, POLL_INTERVAL).await;
             }
         };
-        let has_copy = request.route.is_among(&COPIED) && !request.route.is_among(&REMOTE);
-        let before = has_copy.then(|| copies_version(&host.view().store));
+        let before = has_copy.then(|| host.view());
         let reply = match unless(is_over, exchange(host, &consul, request)).await {
             Some(Ok(reply)) => reply,
             Some(Err(refusal)) => return Some(Attempt::Done(refusal)),
@@ -87,21 +100,50 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         }
         // Wait for the local copy, so that the caller reads its own write.
         if let Some(before) = before.filter(|_| reply.status == 200) {
-            await_store(host, COPY_TIMEOUT, |store| copies_version(store) != before).await;
+            let version = copy_version(request, &reply);
+            await_store(host, COPY_TIMEOUT, |store| version(store) != version(&before.store)).await;
         }
         return Some(Attempt::Done(reply));
     }
 }
 
-fn is_for_own_node<H: Host>(host: &H, call: &Call) -> bool {
-    let node = call.body_field("Node").unwrap_or_default();
-    let is_member = host.local().members.iter().any(|member| member.name.eq_ignore_ascii_case(&node));
-    is_member && host.view().store.node(&node).is_some_and(|node| !node.is_mirror())
+/// A function whose value changes when the row that a request has written is copied.
+fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) -> Option<Index> {
+    let RequestContext { call, route, rest, .. } = request;
+    let row: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let id = row["AccessorID"].as_str().or_else(|| row["ID"].as_str()).unwrap_or(rest);
+    let id = id.parse::<Uuid>().ok().filter(|_| route.is_among(&["/v1/acl/", "/v1/query"]));
+    let entry = match route.pattern.template() {
+        "/v1/config" => call.body_field("Kind").zip(call.body_field("Name")),
+        "/v1/config/{entry}" => rest.split_once('/').map(|(kind, name)| (kind.to_owned(), name.to_owned())),
+        _ => {
+            let destination = call.params.get("destination").map(str::to_owned);
+            let destination = destination.or_else(|| call.body_field("DestinationName"));
+            destination.map(|name| (Kind::ServiceIntentions.to_string(), name))
+        }
+    };
+    let entry = entry.and_then(|(kind, name)| Some((Kind::parse(&kind).ok()?, name)));
+    move |store| match (id, &entry) {
+        (Some(id), _) => {
+            let acl = store.acl();
+            let query = || store.prepared_queries().find(|query| query.id == id).map(|query| query.modify_index);
+            let token = acl.token(id).map(|token| token.modify_index);
+            let policy = acl.policy(id).map(|policy| policy.modify_index);
+            let role = acl.role(id).map(|role| role.modify_index);
+            token.or(policy).or(role).or_else(query)
+        }
+        (None, Some((kind, name))) => store.config_entries().get(*kind, name).map(|row| row.modify_index),
+        (None, None) => Some(store.shared_index()),
+    }
 }
 
-/// A value that changes whenever the rows copied from Consul do.
-fn copies_version(store: &Store) -> impl PartialEq + use<> {
-    (store.shared_index(), store.sizes().prepared, store.prepared_queries().map(|query| query.modify_index).max())
+/// What this server would do with a request, whatever its token.
+fn local_plan<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Plan, Reply> {
+    let view = &host.view();
+    let local = &host.local();
+    let speaker = &host.speakers().anyone();
+    let context = Context { view, local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker };
+    (request.route.handler)(&context, request.call, &request.rest)
 }
 
 /// Consul's response, or this server's own refusal.
@@ -116,19 +158,18 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     let is_sequencer = request.route.is_among(&[SEQUENCER]);
     match request.route.pattern.template() {
         CA => return Err(Reply::text(500, "the CA cannot change until the move from Consul has finished")),
-        "/v1/session/create" => call.body = new_session(host, consul, request.call).await?.to_string().into(),
+        "/v1/session/create" => call.body = new_session(host, consul, request).await?.to_string().into(),
         _ if is_sequencer => call.path = call.path.replacen(SEQUENCER, "/v1/kv/", 1),
         _ => {}
     }
-    let mut timeout = TIMEOUT;
-    if let Some(wait) = Wait::of(host, request) {
-        let left = wait.until.since(host.now());
-        call.params = call.params.without("wait");
-        call.params.push("wait", format!("{}ms", left.as_millis() + 1));
-        // Consul adds a sixteenth.
-        timeout += left + left / 16;
-    }
-    match consul.send(&call, timeout).await {
+    let result = match Wait::of(host, request) {
+        Some(wait) => {
+            call.params = call.params.without("index").without("wait");
+            consul.watch(&call, wait).await
+        }
+        None => consul.send(&call, TIMEOUT).await,
+    };
+    match result {
         Ok(reply) if is_sequencer && reply.status == 200 => Ok(sequencer(reply)),
         Ok(reply) => Ok(reply),
         Err(SendError::Lost(cause)) if call.method != Method::Get => Err(Reply::text(
@@ -144,7 +185,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
 /// Converts the response for a key.
 fn sequencer(reply: Reply) -> Reply {
     let Ok([row]) = serde_json::from_slice::<[Value; 1]>(&reply.body) else {
-        return Reply::text(500, "Consul's response is not understood");
+        return Reply::text(500, NOT_UNDERSTOOD);
     };
     let lock_body = || {
         let key = row["Key"].as_str()?;
@@ -160,31 +201,29 @@ fn sequencer(reply: Reply) -> Reply {
 }
 
 /// A session for the caller's node. On a mirror, it depends on the mirror's check.
-async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, call: &Call) -> Result<Value, Reply> {
-    let plan = {
-        let view = &host.view();
-        let local = &host.local();
-        let speaker = &host.speakers().anyone();
-        session::create(
-            &Context { view, local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker },
-            call,
-            "",
-        )?
-    };
-    let Plan::Write(Command::Session(SessionCommand::Create(session)), _) = plan else {
+async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestContext<'_>) -> Result<Value, Reply> {
+    let Plan::Write(Command::Session(SessionCommand::Create(session)), _) = local_plan(host, request)? else {
         return Err(Reply::text(500, "the session cannot be passed to Consul"));
     };
     let local = host.local();
-    let is_client =
-        local.members.iter().any(|member| member.name == session.node && member.is_live() && !member.is_server());
+    let member = local.members.iter().find(|member| member.name == session.node && member.is_live());
+    let is_client = member.is_some_and(|member| !member.is_server());
+    let checks = || session.node_checks.iter().chain(session.service_checks.iter().map(|check| &check.id));
     let path = format!("health/node/{}", escape(&session.node));
     let mut liveness = SERF_HEALTH;
     for _ in 0..MIRROR_POLLS {
-        let (checks, _) = consul.get(&path, 0).await.map_err(|error| Reply::text(500, error.to_string()))?;
-        if checks.as_array().into_iter().flatten().any(|check| check["CheckID"] == MIRROR) {
-            liveness = MIRROR;
-        }
-        if liveness == MIRROR || !is_client {
+        let (mirrored, _) = consul.get(&path, 0).await.map_err(|error| Reply::text(500, error.to_string()))?;
+        let find = |id: &str| mirrored.as_array()?.iter().find(|check| check["CheckID"] == id);
+        // A check that has just been registered, or has just recovered.
+        let lags = |id: &CheckId| {
+            id.as_str() != SERF_HEALTH
+                && find(id).is_none_or(|check| check["Status"] == Status::Critical.as_str())
+                && host.view().store.check(&session.node, id).is_some_and(|check| check.status != Status::Critical)
+        };
+        let is_mirror = find(MIRROR).is_some();
+        liveness = if is_mirror { MIRROR } else { SERF_HEALTH };
+        let is_ready = if is_mirror { !checks().any(lags) } else { !is_client };
+        if is_ready {
             break;
         }
         sleep(host, POLL_INTERVAL).await;

@@ -1,11 +1,18 @@
 //! A client of the Consul cluster that this one is moving from.
 
+mod probe;
+mod watch;
+
+pub(crate) use probe::connection_limit;
+
 use crate::acl::digest;
 use crate::call::{Call, Method, Params, Reply};
 use crate::host::{Host, await_store, sleep, unless};
 use crate::http::acl::FILTERED;
 use crate::http::bridge::Connection;
-use crate::state::bridge::{BridgeState, SendError};
+use crate::http::wire::read_rfc3339;
+use crate::state::admission::{Class, Requester};
+use crate::state::bridge::{BridgeState, Link, SendError};
 use futures_util::future::join_all;
 use lictor_catalog::Store;
 use lictor_catalog::bridge::Bridge;
@@ -19,11 +26,8 @@ use std::time::Duration;
 
 /// Longer than Consul holds a request during an election.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a blocking query of the bridge waits.
+/// How long one blocking query waits at Consul.
 const WAIT: Duration = Duration::from_secs(30);
-/// A frozen server is left within half of the shortest TTL of a session.
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for the copy of a new row.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,7 +40,7 @@ pub enum ConsulError {
     #[error("Consul's response to {0} is not understood")]
     Malformed(String),
     #[error(
-        "the bridge's token may not see everything: it must exist in Consul, and have only the policy global-management"
+        "the bridge's token may not see everything: it must exist in Consul, not have expired, and have only the policy global-management"
     )]
     Token,
     #[error("ACLs must be enabled in both clusters, or in neither")]
@@ -48,71 +52,66 @@ pub enum ConsulError {
 pub struct Consul<'a, H> {
     host: &'a H,
     state: &'a BridgeState,
+    link: &'a Link,
     connection: Connection,
+    /// Set for the requests of a client, which wait for a connection. The bridge's own have a reserve.
+    client: Option<(Class, Requester)>,
 }
 
 impl<'a, H: Host> Consul<'a, H> {
-    pub(crate) fn new(host: &'a H, connection: Connection) -> Option<Self> {
-        Some(Self { host, state: host.state()?.bridge()?, connection })
+    /// For trying a connection, to which the results of the running bridge's probes do not apply.
+    pub(crate) fn trial(host: &'a H, connection: Connection, link: &'a Link) -> Option<Self> {
+        Some(Self { host, state: host.state()?.bridge()?, link, connection, client: None })
     }
 
     /// `None` once the bridge has stopped.
     pub fn of(host: &'a H, bridge: &Bridge) -> Option<Self> {
-        Self::new(host, serde_json::from_str(bridge.connection().reveal()).ok()?)
+        let connection = serde_json::from_str(bridge.connection().reveal()).ok()?;
+        Self::trial(host, connection, &host.state()?.bridge()?.link)
     }
 
-    /// Probes for servers that are frozen or partitioned, which a blocking query cannot distinguish from idle ones.
-    /// Never returns.
-    pub async fn probe(&self) {
-        let addresses = &self.connection.addresses;
-        let call = &self.call(Method::Get, "status/leader", &Value::Null);
-        loop {
-            let send = |address| self.state.transport.send(&self.connection, address, call);
-            let results =
-                join_all(addresses.iter().map(|address| unless(sleep(self.host, PROBE_TIMEOUT), send(address)))).await;
-            // Other failures are quick, and may be only those of a new connection.
-            let has_leader = |result: &Option<Result<Reply, _>>| match result {
-                Some(Ok(reply)) if reply.status == 200 => Some(reply.body.trim_ascii() != b"\"\""),
-                Some(_) => None,
-                None => Some(false),
-            };
-            let has_alternative = results.iter().any(|result| has_leader(result) == Some(true));
-            let silent = addresses
-                .iter()
-                .zip(&results)
-                .filter(|(_, result)| has_alternative && has_leader(result) == Some(false));
-            *self.state.silent() = silent.map(|(address, _)| address.clone()).collect();
-            sleep(self.host, PROBE_INTERVAL).await;
-        }
+    pub(crate) fn for_client(self, class: Class, requester: Requester) -> Self {
+        Self { client: Some((class, requester)), ..self }
     }
 
-    fn avoids(&self, address: &str) -> bool {
-        let silent = self.state.silent();
-        silent.contains(address) && self.connection.addresses.iter().any(|other| !silent.contains(other))
+    pub(crate) fn addresses(&self) -> &[String] {
+        &self.connection.addresses
     }
 
     /// A request that can be repeated does not wait for a server that falls silent.
     async fn attempt(&self, address: &str, call: &Call) -> Result<Reply, SendError> {
         const SILENT: &str = "a server is silent or has no leader";
-        if self.avoids(address) {
-            return Err(SendError::NotSent(SILENT.to_owned()));
+        if let Some(cause) = self.outage(call).or_else(|| self.link.avoids(address).then(|| SILENT.to_owned())) {
+            return Err(SendError::NotSent(cause));
         }
-        let becomes_silent = async {
-            while !(is_repeatable(call) && self.avoids(address)) {
-                sleep(self.host, PROBE_INTERVAL).await;
-            }
-        };
+        let is_left = || self.outage(call).is_some() || (is_repeatable(call) && self.link.avoids(address));
         let sent = self.state.transport.send(&self.connection, address, call);
-        unless(becomes_silent, sent).await.unwrap_or_else(|| Err(SendError::Lost(SILENT.to_owned())))
+        let result = unless(self.await_probe(is_left), sent).await;
+        result.unwrap_or_else(|| Err(SendError::Lost(self.outage(call).unwrap_or_else(|| SILENT.to_owned()))))
     }
 
-    /// Tries each address, unless a write may have arrived.
+    /// Waits for a connection if the request is a client's. Then tries each address, unless a write may have arrived.
     ///
     /// # Errors
     /// The error of the last attempt.
     pub async fn send(&self, call: &Call, timeout: Duration) -> Result<Reply, SendError> {
+        const BUSY: &str = "all connections to it are in use; raise limits.http_max_conns_per_client on its servers";
+        let Some((class, requester)) = &self.client else { return self.try_each(call, timeout).await };
+        let gate = &self.link.gate;
+        let now = || self.host.now();
+        if !gate.try_enter(*class, 1) {
+            let queue = gate.enter(*class, 1, requester.clone(), now() + timeout, now);
+            if unless(sleep(self.host, timeout), queue).await != Some(true) {
+                return Err(SendError::NotSent(BUSY.to_owned()));
+            }
+        }
+        let _permit = gate.permit(1, now());
+        self.try_each(call, timeout).await
+    }
+
+    async fn try_each(&self, call: &Call, timeout: Duration) -> Result<Reply, SendError> {
         let addresses = &self.connection.addresses;
-        let first = self.state.turn.load(Relaxed);
+        let first = self.link.turn.load(Relaxed);
         let mut call = Cow::Borrowed(call);
         let mut error = SendError::NotSent("it has no address".to_owned());
         for turn in first..first + addresses.len() {
@@ -121,7 +120,7 @@ impl<'a, H: Host> Consul<'a, H> {
             // A server without a leader responds, but is of no use.
             if !matches!(&result, Some(Ok(reply)) if reply.status != 500 || !reply.body.ends_with(b"No cluster leader"))
             {
-                self.state.turn.fetch_max(turn + 1, Relaxed);
+                self.link.turn.fetch_max(turn + 1, Relaxed);
             }
             match result.ok_or_else(timed_out)? {
                 Err(cause @ SendError::NotSent(_)) => error = cause,
@@ -267,11 +266,18 @@ impl<'a, H: Host> Consul<'a, H> {
             }
             (result, _) => result?.0,
         };
-        let is_management = token["Policies"][0]["ID"] == AclPolicy::MANAGEMENT.to_string();
-        // Any other rule can be more specific, and take permissions away.
-        let grants = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
-        let count: usize = grants.iter().filter_map(|field| token[field].as_array()).map(Vec::len).sum();
-        if is_management && count == 1 { Ok(token["ModifyIndex"].as_u64()) } else { Err(ConsulError::Token) }
+        if is_management(&token) { Ok(token["ModifyIndex"].as_u64()) } else { Err(ConsulError::Token) }
+    }
+
+    /// When the bridge's token expires, in Unix time.
+    ///
+    /// # Errors
+    /// As [`Self::expect`].
+    pub async fn token_expiry_ms(&self) -> Result<Option<u64>, ConsulError> {
+        if !self.host.speakers().enabled() {
+            return Ok(None);
+        }
+        Ok(self.get("acl/token/self", 0).await?.0["ExpirationTime"].as_str().and_then(read_rfc3339))
     }
 
     /// Runs long work without delaying other tasks.
@@ -286,6 +292,13 @@ impl<'a, H: Host> Consul<'a, H> {
 pub fn escape(name: &str) -> impl std::fmt::Display {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
     utf8_percent_encode(name, RESERVED)
+}
+
+fn is_management(token: &Value) -> bool {
+    // Any other rule can be more specific, and take permissions away.
+    let grants = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
+    let count: usize = grants.iter().filter_map(|field| token[field].as_array()).map(Vec::len).sum();
+    token["Policies"][0]["ID"] == AclPolicy::MANAGEMENT.to_string() && count == 1
 }
 
 fn is_repeatable(call: &Call) -> bool {
@@ -306,11 +319,21 @@ fn success(call: &Call, reply: Reply) -> Result<Reply, ConsulError> {
     }
 }
 
+/// The token that has this secret in Consul.
+async fn find_token<H: Host>(host: &H, secret: &str) -> Option<Value> {
+    let consul = Consul::of(host, host.view().store.bridge()?)?.for_client(Class::Read, Requester::default());
+    let call = Call { token: secret.to_owned(), ..consul.call(Method::Get, "acl/token/self", &Value::Null) };
+    let reply = unless(sleep(host, COPY_TIMEOUT), consul.expect(&call, TIMEOUT)).await?.ok()?;
+    serde_json::from_slice(&reply.body).ok()
+}
+
 /// Waits for the copy of a token that only Consul knows yet. Returns whether it has arrived.
 pub(crate) async fn await_token<H: Host>(host: &H, secret: &str) -> bool {
-    let Some(consul) = host.view().store.bridge().and_then(|bridge| Consul::of(host, bridge)) else { return false };
-    let call = Call { token: secret.to_owned(), ..consul.call(Method::Get, "acl/token/self", &Value::Null) };
     let is_copied = |store: &Store| store.acl().token_by(&digest(secret)).is_some();
-    let response = unless(sleep(host, COPY_TIMEOUT), consul.expect(&call, TIMEOUT)).await;
-    matches!(response, Some(Ok(_))) && await_store(host, COPY_TIMEOUT, is_copied).await
+    find_token(host, secret).await.is_some() && await_store(host, COPY_TIMEOUT, is_copied).await
+}
+
+/// Whether Consul knows this secret as that of a management token.
+pub(crate) async fn is_management_token<H: Host>(host: &H, secret: &str) -> bool {
+    !secret.is_empty() && find_token(host, secret).await.is_some_and(|token| is_management(&token))
 }

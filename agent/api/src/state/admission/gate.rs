@@ -109,6 +109,17 @@ impl Gate {
         Self { state: Mutex::new(State { capacity, ..State::default() }), shared: Arc::clone(shared) }
     }
 
+    /// A gate outside [`Admission`](super::Admission). It is not swept, so its callers limit their own waits.
+    pub(crate) fn standalone(capacity: usize) -> Self {
+        Self::new(capacity, &Arc::default())
+    }
+
+    pub(crate) fn set_capacity(&self, capacity: usize) {
+        let mut state = lock(&self.state);
+        state.capacity = capacity;
+        state.admit_waiters();
+    }
+
     /// Takes `cost` units if that needs no wait.
     pub(crate) fn try_enter(&self, class: Class, cost: usize) -> bool {
         let mut state = lock(&self.state);

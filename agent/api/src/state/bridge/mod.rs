@@ -1,13 +1,18 @@
 //! What a server needs for the bridge to Consul, and what its leader has found.
 
+mod link;
+mod queries;
+
+pub(crate) use link::{Link, ProbeResult};
+pub(crate) use queries::Queries;
+
 use crate::call::{Call, Reply};
 use crate::http::bridge::{Connection, Machines};
 use futures_util::future::BoxFuture;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Mutex, MutexGuard};
 
 /// Reaches Consul over HTTP.
@@ -36,10 +41,8 @@ pub enum SendError {
 #[derive(Debug)]
 pub struct BridgeState {
     pub(crate) transport: Box<dyn Transport>,
-    /// Which address is used. It rises with each failure.
-    pub(crate) turn: AtomicUsize,
-    /// The addresses whose last probe has timed out or found no leader, while another has found one.
-    silent: Mutex<BTreeSet<String>>,
+    pub(crate) link: Link,
+    pub(crate) queries: Queries,
     findings: Mutex<Findings>,
 }
 
@@ -49,6 +52,7 @@ pub struct Findings {
     pub compared: Option<Instant>,
     /// By the part of the bridge that has found them.
     pub problems: BTreeMap<String, Vec<String>>,
+    pub notices: Vec<String>,
     /// `None` while they are not known.
     pub blockers: Option<Vec<String>>,
     pub warning: Option<String>,
@@ -68,11 +72,7 @@ impl Findings {
 
 impl BridgeState {
     pub(super) fn new(transport: Box<dyn Transport>) -> Self {
-        Self { transport, turn: AtomicUsize::new(0), silent: Mutex::default(), findings: Mutex::default() }
-    }
-
-    pub(crate) fn silent(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        lock(&self.silent)
+        Self { transport, link: Link::default(), queries: Queries::default(), findings: Mutex::default() }
     }
 
     pub fn findings(&self) -> MutexGuard<'_, Findings> {
