@@ -2,7 +2,7 @@
 
 use crate::{MS, OpKind, SECOND, Setup, World};
 use futures_util::future::{BoxFuture, poll_fn};
-use lictor_api::call::Method::{self, Get, Put};
+use lictor_api::call::Method::{self, Delete, Get, Put};
 use lictor_api::call::{Call, Reply};
 use lictor_api::http::bridge::Connection;
 use lictor_api::state::bridge::{SendError, Transport};
@@ -12,7 +12,7 @@ use lictor_catalog::Store;
 use lictor_consensus::Algorithm;
 use serde_json::{Value, json};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
@@ -20,6 +20,9 @@ const CLIENTS: [usize; 2] = [3, 4];
 const BRIDGE: &str = "/v1/operator/bridge";
 /// All of them lead to the leader of that cluster.
 const ADDRESSES: [&str; 2] = ["http://first", "http://second"];
+
+/// The connections that each of them allows.
+const LIMIT: usize = 100;
 
 type Slot = Arc<Mutex<(Option<Reply>, Option<Waker>)>>;
 
@@ -61,6 +64,8 @@ struct Move {
     silent: &'static [&'static str],
     /// A former agent that only the second server still lists.
     unpruned: Option<String>,
+    /// The most requests that one address has had in progress, abandoned ones included.
+    peak: usize,
     is_writing: bool,
     /// Each creates a key unless it exists: whether at Consul, the key, and the operation, which is also its value.
     writes: Vec<(bool, String, usize)>,
@@ -105,10 +110,17 @@ impl Move {
                 // Both worlds have the same addresses.
                 "/v1/status/leader" => replies.push((Reply::json("\"consul\""), slot)),
                 "/v1/agent/self" => {
-                    replies.push((Reply::json(r#"{"Config": {"Server": true, "Datacenter": "dc1"}}"#), slot))
+                    let agent = json!({
+                        "Config": {"Server": true, "Datacenter": "dc1"},
+                        "DebugConfig": {"HTTPMaxConnsPerClient": LIMIT},
+                    });
+                    replies.push((Reply::json(agent.to_string()), slot));
                 }
                 _ => self.served.push((self.consul.operate(leader, OpKind::Other, call), address, slot)),
             }
+        }
+        for address in ADDRESSES {
+            self.peak = self.peak.max(self.served.iter().filter(|(_, other, _)| other == address).count());
         }
         self.consul.run(10 * MS);
         let reply = |operation: usize| self.consul.history[operation].reply.clone();
@@ -151,6 +163,37 @@ impl Move {
         let operation = self.lictor.call(node, method, target, &body.to_string());
         self.until("a response", |this| this.lictor.history[operation].ended.is_some());
         self.lictor.history[operation].reply.clone().unwrap_or(Reply::empty(0))
+    }
+
+    #[track_caller]
+    fn expect(&mut self, node: usize, method: Method, target: &str, body: &Value) -> Value {
+        let reply = self.request(node, method, target, body);
+        assert_eq!(reply.status, 200, "{target}: {reply:?}");
+        serde_json::from_slice(&reply.body).unwrap_or_default()
+    }
+
+    /// Creates the keys, and starts a blocking query for each name.
+    fn watch(&mut self, keys: &[String]) -> Vec<usize> {
+        let mut indexes = BTreeMap::new();
+        self.set(keys, 1);
+        for row in self.expect(0, Get, "/v1/kv/w?recurse", &Value::Null).as_array().unwrap() {
+            indexes.insert(row["Key"].as_str().unwrap().to_owned(), row["ModifyIndex"].clone());
+        }
+        let watch = |(position, key): (usize, &String)| {
+            self.lictor.call(position % 3, Get, &format!("/v1/kv/{key}?raw&index={}", indexes[key]), "")
+        };
+        keys.iter().enumerate().map(watch).collect()
+    }
+
+    fn set(&mut self, keys: &[String], value: u8) {
+        for key in BTreeSet::from_iter(keys) {
+            self.consul.call(0, Put, &format!("/v1/kv/{key}"), &value.to_string());
+        }
+        self.run(SECOND);
+    }
+
+    fn statuses(&self, operations: &[usize]) -> BTreeSet<Option<u16>> {
+        operations.iter().map(|one| self.lictor.history[*one].reply.as_ref().map(|reply| reply.status)).collect()
     }
 
     fn fault(&mut self) {
@@ -211,6 +254,7 @@ impl Move {
             writes,
             silent: &[],
             unpruned: None,
+            peak: 0,
             is_writing: false,
         };
         let response = this.request(0, Put, BRIDGE, &json!({"Addresses": ADDRESSES}));
@@ -245,6 +289,108 @@ fn watchers_and_renewals_leave_a_frozen_server() {
     let reply = |operation: usize| all.lictor.history[operation].reply.clone().unwrap();
     assert_eq!(watchers.map(|watcher| reply(watcher).body), ["2"; 3]);
     assert_eq!(reply(renewal).status, 200);
+}
+
+#[test]
+fn equal_watchers_share_a_connection_and_others_stay_within_the_limit() {
+    let mut all = Move { is_writing: false, ..Move::start(0) };
+    all.run(3 * SECOND);
+    let session = all.expect(0, Put, "/v1/session/create", &json!({"TTL": "60s"}));
+    let idle = all.peak;
+    let equal = vec!["w".to_owned(); 300];
+    let distinct = Vec::from_iter((0..300).map(|number| format!("w{number}")));
+    for (keys, peak_max) in [(equal, idle + 3), (distinct, LIMIT)] {
+        let watchers = all.watch(&keys);
+        all.run(5 * SECOND);
+        all.expect(1, Put, &format!("/v1/session/renew/{}", session["ID"].as_str().unwrap()), &Value::Null);
+        assert_eq!(all.statuses(&watchers), [None].into());
+        let notices = all.expect(0, Get, BRIDGE, &Value::Null)["Notices"].to_string();
+        assert_eq!(notices.contains("(0 now)") || notices == "[]", peak_max < LIMIT, "{notices}");
+        all.set(&keys, 2);
+        all.run(3 * SECOND);
+        assert!(watchers.iter().all(|one| all.lictor.history[*one].reply.as_ref().unwrap().body == "2"));
+        assert!(all.peak <= peak_max, "{} connections", all.peak);
+    }
+}
+
+#[test]
+fn waiting_and_new_requests_fail_while_no_server_responds() {
+    let mut all = Move::start(0);
+    all.run(3 * SECOND);
+    let watchers = all.watch(&Vec::from_iter((0..120).map(|number| format!("w{}", number % 100))));
+    all.run(2 * SECOND);
+    all.silent = &ADDRESSES;
+    all.run(7 * SECOND);
+    assert_eq!(all.statuses(&watchers), [Some(500)].into());
+    let requests = [Get, Put].map(|method| all.lictor.call(1, method, "/v1/kv/w0", ""));
+    all.run(100 * MS);
+    assert_eq!(all.statuses(&requests), [Some(500)].into());
+    all.silent = &[];
+    all.run(3 * SECOND);
+    all.expect(1, Get, "/v1/kv/w0", &Value::Null);
+}
+
+#[test]
+fn check_and_set_works_on_the_rows_of_either_cluster() {
+    let mut all = Move::start(0);
+    all.move_client(3, true);
+    let own = all.lictor.nodes[3].name.clone();
+    for node in ["external", &own] {
+        let check = json!({"Node": node, "CheckID": "port", "Name": "port", "Status": "warning"});
+        let registration = json!({"Node": node, "Address": "192.0.2.1", "SkipNodeUpdate": true, "Check": check});
+        all.expect(3, Put, "/v1/catalog/register", &registration);
+        for target in [format!("/v1/health/node/{node}?consistent"), "/v1/health/state/any?consistent".to_owned()] {
+            let rows = all.expect(3, Get, &target, &Value::Null);
+            let is_check = |row: &&Value| row["Node"] == node && row["CheckID"] == "port";
+            let [row] = Vec::from_iter(rows.as_array().unwrap().iter().filter(is_check))[..] else { panic!("{rows}") };
+            let mut check = check.clone();
+            check["ModifyIndex"] = row["ModifyIndex"].clone();
+            check["Output"] = target.into();
+            let update = json!([{"Check": {"Verb": "cas", "Check": check}}]);
+            assert_eq!([(); 2].map(|()| all.request(3, Put, "/v1/txn", &update).status), [200, 409], "{node}");
+        }
+    }
+    let divided = json!([{"KV": {"Verb": "set", "Key": "a"}}, {"Node": {"Verb": "delete", "Node": {"Node": own}}}]);
+    assert_eq!(all.request(3, Put, "/v1/txn", &divided).status, 400);
+
+    let entry = |protocol| json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
+    all.expect(3, Put, "/v1/config", &entry("http"));
+    let index = all.expect(3, Get, "/v1/config/service-defaults/web", &Value::Null)["ModifyIndex"].clone();
+    let results = [(); 2].map(|()| all.expect(3, Put, &format!("/v1/config?cas={index}"), &entry("grpc")));
+    assert_eq!(results, [true, false]);
+    all.silent = &ADDRESSES;
+    assert_eq!(all.expect(3, Get, "/v1/config/service-defaults/web", &Value::Null)["Protocol"], "grpc");
+    assert_eq!(all.request(3, Get, "/v1/health/node/external?consistent", &Value::Null).status, 500);
+    all.expect(3, Get, &format!("/v1/health/node/{own}?consistent"), &Value::Null);
+}
+
+#[test]
+fn deletions_in_consul_are_reported_after_the_finish() {
+    let mut all = Move { is_writing: false, ..Move::start(0) };
+    CLIENTS.into_iter().for_each(|client| all.move_client(client, true));
+    for node in ["one", "two"] {
+        let registration = json!({"Node": node, "Address": "192.0.2.1", "Service": {"Service": "db"}});
+        all.expect(3, Put, "/v1/catalog/register", &registration);
+    }
+    all.expect(3, Put, "/v1/config", &json!({"Kind": "service-defaults", "Name": "web"}));
+    let query = all.expect(3, Method::Post, "/v1/query", &json!({"Service": {"Service": "db"}}));
+    all.expect(3, Put, &format!("{BRIDGE}/finish"), &Value::Null);
+    all.until("the finish", |all| !store(&all.lictor).defers_to_consul());
+    all.expect(3, Put, "/v1/catalog/register", &json!({"Node": "three", "Address": "192.0.2.3"}));
+    let problems = |all: &mut Move| {
+        all.run(10 * SECOND);
+        all.expect(3, Get, BRIDGE, &Value::Null)["Problems"].to_string()
+    };
+    assert_eq!(problems(&mut all), "[]");
+    all.consul.call(0, Put, "/v1/catalog/deregister", r#"{"Node": "one"}"#);
+    all.consul.call(0, Put, "/v1/catalog/deregister", r#"{"Node": "two", "ServiceID": "db"}"#);
+    all.consul.call(0, Delete, "/v1/config/service-defaults/web", "");
+    all.consul.call(0, Delete, &format!("/v1/query/{}", query["ID"].as_str().unwrap()), "");
+    let problems = problems(&mut all);
+    assert!(
+        problems.contains(": prepared queries, config entries or intentions, the catalog (one, two)"),
+        "{problems}"
+    );
 }
 
 #[test]

@@ -24,14 +24,14 @@ const BATCH_SIZE: usize = 32;
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum List {
+enum List {
     Acl(RowKind),
     Entries(Kind),
     Queries,
 }
 
 impl List {
-    pub(super) fn all<H: Host>(host: &H) -> Vec<Self> {
+    fn all<H: Host>(host: &H) -> Vec<Self> {
         let acl = [RowKind::Policy, RowKind::Role, RowKind::Token]
             .map(Self::Acl)
             .into_iter()
@@ -39,7 +39,7 @@ impl List {
         acl.chain(Kind::ALL.iter().copied().map(Self::Entries)).chain([Self::Queries]).collect()
     }
 
-    pub(super) fn path(self) -> String {
+    fn path(self) -> String {
         match self {
             Self::Acl(RowKind::Policy) => "acl/policies".to_owned(),
             Self::Acl(RowKind::Role) => "acl/roles".to_owned(),
@@ -50,7 +50,7 @@ impl List {
     }
 
     /// Its rows and their index; `None` if this release of Consul lacks it.
-    pub(super) async fn read<H: Host>(
+    async fn read<H: Host>(
         self,
         context: &Context<'_, H>,
         index: u64,

@@ -111,6 +111,24 @@ pub(super) fn register(node: &Node, service: Option<Service>, checks: Vec<Check>
     Command::Register(Box::new(Register { node: node.clone(), skip_node_update: false, service, checks }))
 }
 
+pub(super) fn removal(node: &Node) -> Vec<Command> {
+    vec![Command::Deregister(Deregister::Node(node.name.clone()))]
+}
+
+/// Removes what marks a node as a mirror. Its check stays until the cluster has added its own.
+pub(super) fn unmarking(store: &Store, node: &Node) -> Vec<Command> {
+    let mut writes = Vec::new();
+    if node.is_mirror() {
+        let mut node = node.clone();
+        node.meta.remove(MIRROR);
+        writes.push(register(&node, None, Vec::new()));
+    }
+    if [MIRROR, SERF_HEALTH].iter().all(|id| store.check(&node.name, id).is_some()) {
+        writes.push(Command::Deregister(Deregister::Check(node.name.clone(), MIRROR.into())));
+    }
+    writes
+}
+
 fn is_same_node(wanted: &Node, stored: &Node) -> bool {
     (wanted.id.or(stored.id), &wanted.address, &wanted.tagged_addresses, &wanted.meta)
         == (stored.id, &stored.address, &stored.tagged_addresses, &stored.meta)

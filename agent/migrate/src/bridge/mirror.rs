@@ -1,5 +1,6 @@
 //! Reads both catalogs, and carries out the plan.
 
+use super::arrivals::Arrivals;
 use super::diff::request;
 use super::plan::{Action, Cluster, ClusterState, Member, Plan, Planner};
 use super::{BridgeError, Context, RETRY_DELAY, finish};
@@ -8,8 +9,9 @@ use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
 use lictor_api::call::AgentAction;
 use lictor_api::forward::confirmed_view;
-use lictor_api::forward::consul::{ConsulError, TIMEOUT, escape};
+use lictor_api::forward::consul::{ConsulError, TIMEOUT};
 use lictor_api::host::{Host, sleep, unless};
+use lictor_api::http::wire::rfc3339;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Command, Deregister, Store};
 use serde_json::Value;
@@ -23,6 +25,8 @@ const DUMP: &str = "internal/ui/nodes";
 /// The most and the least time between two comparisons. Members have no blocking query.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(300);
+/// How long before its end an expiring token is a problem.
+const EXPIRY_WARNING_MS: u64 = 10 * 60 * 1000;
 /// Nodes that are written at once.
 const CONCURRENCY: usize = 16;
 
@@ -92,6 +96,7 @@ pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
 #[derive(Default)]
 pub(super) struct Mirror {
     planner: Planner,
+    arrivals: Arrivals,
     /// Digests of the writes that Consul has accepted, each with the prior version of its rows. Consul drops fields
     /// that it does not know, so without this the same write would be repeated forever.
     accepted: BTreeSet<u64>,
@@ -122,13 +127,13 @@ impl Mirror {
         consul: &mut ClusterState,
     ) -> Result<bool, BridgeError> {
         let started = context.host.now();
+        let expiry_ms = context.consul.token_expiry_ms().await?;
         consul.members = read_members(context).await?;
         let lictor = read_lictor(context).await?;
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
-        let Plan { mut actions, machines, mut problems } =
-            context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
+        let mut plan = context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
         let former = std::mem::take(&mut self.accepted);
-        actions.retain_mut(|(cluster, _, action)| {
+        plan.actions.retain_mut(|(cluster, _, action)| {
             let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };
             writes.retain(|write| {
                 let known = digest(write, &consul.store).filter(|digest| former.contains(digest));
@@ -137,13 +142,26 @@ impl Mirror {
             });
             !writes.is_empty()
         });
+        self.arrivals.separate(&mut plan, &consul.store, &lictor.store, started);
+        let Plan { actions, machines, mut problems } = plan;
         let (accepted, errors) = execute(context, actions).await;
         self.accepted.extend(accepted.iter().filter_map(|write| digest(write, &consul.store)));
         problems.extend(errors);
         let blockers = Vec::from_iter(finish::blocker(&machines));
         let warning = if blockers.is_empty() { finish::warning(context, consul).await? } else { None };
+        let count = machines.consul.len() + machines.moving.len() + machines.lictor.len();
+        let mut notices = Vec::from_iter(context.consul.shortage(count));
+        if let Some(expiry_ms) = expiry_ms {
+            let is_near = expiry_ms < context.host.unix_ms() + EXPIRY_WARNING_MS;
+            let list = if is_near { &mut problems } else { &mut notices };
+            list.push(format!(
+                "the bridge's token expires at {}: before then, repeat `lictor migrate bridge start` with another",
+                rfc3339(expiry_ms)
+            ));
+        }
         context.report("mirror", Ok(problems));
         let mut findings = context.state.findings();
+        findings.notices = notices;
         findings.machines = Some(machines);
         findings.compared = Some(started);
         findings.blockers = Some(blockers);
@@ -201,7 +219,6 @@ async fn act<H: Host>(
         (Cluster::Lictor, Action::Prune(node)) => {
             let _ = host.act(AgentAction::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await;
         }
-        (_, Action::EndSessions(node)) => error = end_sessions(context, &node).await.err().map(Into::into),
         (_, Action::Write(writes)) => {
             for write in writes {
                 // The check that replaces this one may be the write that was refused.
@@ -223,13 +240,4 @@ async fn act<H: Host>(
         }
     }
     (name, accepted, error)
-}
-
-async fn end_sessions<H: Host>(Context { consul, .. }: &Context<'_, H>, node: &str) -> Result<(), ConsulError> {
-    for session in consul.list(&format!("session/node/{}", escape(node)), 0).await?.0 {
-        consul
-            .put(&format!("session/destroy/{}", escape(session["ID"].as_str().unwrap_or_default())), &Value::Null)
-            .await?;
-    }
-    Ok(())
 }

@@ -4,12 +4,15 @@
 //! Consul's ACLs, config entries and queries. `finish` imports the rest, and `end` follows it or a stop. Each phase begins
 //! anew after an election, and reads both sides before it writes.
 
+mod arrivals;
 mod copy;
 mod diff;
 mod end;
 mod finish;
+mod later_use;
 mod mirror;
 mod plan;
+mod servers;
 #[cfg(test)]
 mod tests;
 

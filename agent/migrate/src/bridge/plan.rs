@@ -1,18 +1,18 @@
 //! Decides which side owns each node, and what must be written to the other side.
 
-use super::diff::{Rows, register};
+use super::diff::{Rows, removal, unmarking};
+use super::servers;
 use lictor_api::http::bridge::Machines;
 use lictor_base::time::Instant;
 use lictor_catalog::bridge::MIRROR;
-use lictor_catalog::model::{NodeName, SERF_HEALTH};
-use lictor_catalog::{Check, Command, Deregister, Node, Status, Store};
+use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::{Command, Deregister, Node, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the mirror of an agent that has left keeps its state, in case it moves, and how long it stays at all.
-const ORPHAN_GRACE: Duration = Duration::from_secs(30);
-const ORPHAN_LIFE: Duration = Duration::from_secs(600);
+/// How long rows stay without an original while their agent may be about to register, as it does after a restore.
+const REGISTRATION_DELAY: Duration = Duration::from_secs(30);
 /// An agent can register before the leader's gossip knows it, so its rows are not replaced at once.
 const GOSSIP_DELAY: Duration = Duration::from_secs(3);
 /// Longer than gossip takes to miss an agent that was killed.
@@ -51,6 +51,11 @@ impl ClusterState {
         self.members.get(name).is_some_and(|member| member.is_alive)
     }
 
+    /// Evidence that the absence of a node's rows is no loss of data.
+    fn has_former_member(&self, name: &str) -> bool {
+        self.members.get(name).is_some_and(|member| !member.is_alive)
+    }
+
     fn is_server(&self, name: &str) -> bool {
         self.members.get(name).is_some_and(|member| member.is_server)
     }
@@ -68,8 +73,6 @@ pub(super) enum Action {
     /// Removes a former agent from gossip. While it is listed there, its cluster would remove the mirror or make it
     /// critical.
     Prune(String),
-    /// Destroys the Consul sessions of a lictor agent that has left, since its mirror stays passing for a while.
-    EndSessions(String),
     /// In order.
     Write(Vec<Command>),
 }
@@ -91,8 +94,8 @@ enum Wait {
     Gossip,
     /// One of its two live agents to stop.
     OneSide,
-    /// Nothing: the entry only records that the sessions of its departed lictor agent were ended.
-    Leave,
+    /// Its agent to remove the marks of the mirror that it has taken over.
+    Takeover,
 }
 
 #[derive(Default)]
@@ -129,7 +132,11 @@ impl Planner {
                 (false, true) => plan.machines.lictor.push(name.to_string()),
                 (false, false) => {}
             }
-            if consul.unreadable.contains_key(&name) || (consul.is_server(&name) && lictor.is_server(&name)) {
+            if consul.unreadable.contains_key(&name) {
+                continue;
+            }
+            if consul.is_server(&name) && lictor.is_server(&name) {
+                plan.problems.extend(servers::conflict(&name, &consul.store, &lictor.store));
                 continue;
             }
             // Unlike a restored node, one of a lictor agent is in its gossip, or has been mirrored.
@@ -141,17 +148,18 @@ impl Planner {
             } else {
                 (consul.original(&name).is_some(), lictor.original(&name).is_some() && is_known)
             };
-            if let Some(member) = lictor.members.get(&name).filter(|_| owners == (false, false))
-                && self.waited(&name, Wait::Leave).is_zero()
-            {
-                plan.actions.push((Cluster::Consul, Arc::clone(&name), Action::EndSessions(member.name.clone())));
-            }
             let actions = match owners {
-                (true, false) => vec![(Cluster::Lictor, self.mirror(&name, consul, lictor, Cluster::Lictor))],
-                (false, true) => vec![(Cluster::Consul, self.mirror(&name, lictor, consul, Cluster::Consul))],
+                (true, false) => vec![
+                    (Cluster::Consul, Ok(self.unmark(&name, consul))),
+                    (Cluster::Lictor, self.mirror(&name, consul, lictor, Cluster::Lictor)),
+                ],
+                (false, true) => vec![
+                    (Cluster::Lictor, Ok(self.unmark(&name, lictor))),
+                    (Cluster::Consul, self.mirror(&name, lictor, consul, Cluster::Consul)),
+                ],
                 (false, false) => vec![
-                    (Cluster::Consul, Ok(self.orphan(&name, consul))),
-                    (Cluster::Lictor, Ok(self.orphan(&name, lictor))),
+                    (Cluster::Consul, Ok(self.orphan(&name, lictor, consul))),
+                    (Cluster::Lictor, Ok(self.orphan(&name, consul, lictor))),
                 ],
                 (true, true) if in_consul && self.waited(&name, Wait::OneSide) > OVERLAP_MAX => {
                     vec![(Cluster::Lictor, Err("it is alive on both sides; stop one of its agents".to_owned()))]
@@ -166,8 +174,8 @@ impl Planner {
             }
         }
         if !is_confirmed {
-            self.withhold_mass_loss(&mut plan, Cluster::Consul, &consul.store);
-            self.withhold_mass_loss(&mut plan, Cluster::Lictor, &lictor.store);
+            withhold_mass_loss(&mut plan, lictor, &consul.store, Cluster::Consul);
+            withhold_mass_loss(&mut plan, consul, &lictor.store, Cluster::Lictor);
         }
         plan
     }
@@ -186,8 +194,11 @@ impl Planner {
         target: &ClusterState,
         cluster: Cluster,
     ) -> Result<Option<Action>, String> {
+        let Some(node) = owner.store.node(name) else { return Ok(self.orphan(name, owner, target)) };
         // Its new agent has not registered yet.
-        let Some(node) = owner.original(name) else { return Ok(self.orphan(name, target)) };
+        if node.is_mirror() {
+            return Ok(None);
+        }
         // The catalog would rename that node.
         let same_id = node
             .id
@@ -210,58 +221,58 @@ impl Planner {
         Ok((!writes.is_empty()).then_some(Action::Write(writes)))
     }
 
-    /// A node that no side has registered.
-    fn orphan(&mut self, name: &Arc<str>, side: &ClusterState) -> Option<Action> {
-        // Its own cluster looks after the node of an agent.
-        let node = side.store.node(name).filter(|_| side.store.check(name, SERF_HEALTH).is_none())?;
-        let removal = Command::Deregister(Deregister::Node(NodeName::clone(&node.name)));
-        let write = match (side.store.check(name, MIRROR), self.waited(name, Wait::Owner)) {
-            (None, waited) if node.is_mirror() || waited >= ORPHAN_GRACE => removal,
-            (Some(_), waited) if waited >= ORPHAN_LIFE => removal,
-            (Some(check), waited) if waited >= ORPHAN_GRACE && check.status != Status::Critical => {
-                let output = "No cluster has this agent".to_owned();
-                register(node, None, vec![Check { status: Status::Critical, output, ..Check::clone(check) }])
-            }
-            _ => return None,
-        };
-        Some(Action::Write(vec![write]))
+    /// An agent without a token cannot change the node that it has taken over.
+    fn unmark(&mut self, name: &Arc<str>, owner: &ClusterState) -> Option<Action> {
+        let writes = unmarking(&owner.store, owner.store.node(name)?);
+        (!writes.is_empty() && self.waited(name, Wait::Takeover) >= GOSSIP_DELAY).then_some(Action::Write(writes))
     }
 
-    /// Holds back the removal of most mirrored instances until it is confirmed. A source that has lost its data looks
-    /// like one whose services have all ended.
-    fn withhold_mass_loss(&self, plan: &mut Plan, cluster: Cluster, target: &Store) {
-        let usable = |node: &str| {
-            let is_critical = target.check(node, MIRROR).is_some_and(|check| check.status == Status::Critical);
-            if is_critical { 0 } else { target.services_of(node).count() }
-        };
-        let lost = |(to, name, action): &(Cluster, Arc<str>, Action)| match action {
-            Action::Write(_) if *to == cluster && self.waits.contains_key(&(Arc::clone(name), Wait::Owner)) => {
-                usable(name)
-            }
-            Action::Write(writes) if *to == cluster => {
-                let removed =
-                    writes.iter().filter(|write| matches!(write, Command::Deregister(Deregister::Service(..))));
-                let added =
-                    writes.iter().filter(|write| matches!(write, Command::Register(row) if row.service.is_some()));
-                removed.count().saturating_sub(added.count())
-            }
-            _ => 0,
-        };
-        let losses = Vec::from_iter(plan.actions.iter().map(lost).filter(|count| *count > 0));
-        let count: usize = losses.iter().sum();
-        let others = || target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name)).sum();
-        if losses.len() >= MASS_LOSS_NODES && 2 * count > others() {
-            plan.actions.retain_mut(|action| {
-                if let (true, Action::Write(writes)) = (lost(action) > 0, &mut action.2) {
-                    // The health of the remaining instances is still mirrored.
-                    writes.retain(|write| !matches!(write, Command::Deregister(Deregister::Service(..))));
-                }
-                lost(action) == 0
-            });
-            let name = if cluster == Cluster::Consul { "lictor" } else { "Consul" };
-            plan.problems.insert(0, format!(
-                "most instances of {name} are gone, and their mirrors stay: if that is intended, run `lictor migrate bridge confirm`"
-            ));
+    /// Removes a node that has no original in `source`. That also ends its sessions.
+    fn orphan(&mut self, name: &Arc<str>, source: &ClusterState, target: &ClusterState) -> Option<Action> {
+        let node = target.store.node(name)?;
+        let has_agent = target.store.check(name, SERF_HEALTH).is_some();
+        // Its own cluster looks after the node of an agent, unless a restore has brought it.
+        if has_agent && (target.members.contains_key(name) || !source.has_former_member(name)) {
+            return None;
         }
+        let may_register = source.has_live_member(name) || !(node.is_mirror() || has_agent);
+        (!may_register || self.waited(name, Wait::Owner) >= REGISTRATION_DELAY).then(|| Action::Write(removal(node)))
+    }
+}
+
+/// Holds back the removal of most mirrored instances until it is confirmed, unless gossip explains it. A source that has
+/// lost its data looks like one whose services have all ended.
+fn withhold_mass_loss(plan: &mut Plan, source: &ClusterState, target: &Store, cluster: Cluster) {
+    let usable = |node: &str| {
+        let is_critical = target.check(node, MIRROR).is_some_and(|check| check.status == Status::Critical);
+        if is_critical { 0 } else { target.services_of(node).count() }
+    };
+    let lost = |(to, name, action): &(Cluster, Arc<str>, Action)| match action {
+        Action::Write(writes) if *to == cluster && !source.has_former_member(name) => {
+            let removed = writes.iter().map(|write| match write {
+                Command::Deregister(Deregister::Node(_)) => usable(name),
+                Command::Deregister(Deregister::Service(..)) => 1,
+                _ => 0,
+            });
+            let added = writes.iter().filter(|write| matches!(write, Command::Register(row) if row.service.is_some()));
+            removed.sum::<usize>().saturating_sub(added.count())
+        }
+        _ => 0,
+    };
+    let losses = Vec::from_iter(plan.actions.iter().map(lost).filter(|count| *count > 0));
+    let count: usize = losses.iter().sum();
+    let others = || target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name)).sum();
+    if losses.len() >= MASS_LOSS_NODES && 2 * count > others() {
+        plan.actions.retain_mut(|action| {
+            if let (true, Action::Write(writes)) = (lost(action) > 0, &mut action.2) {
+                // The health of the remaining instances is still mirrored.
+                writes.retain(|write| !matches!(write, Command::Deregister(Deregister::Service(..))));
+            }
+            lost(action) == 0
+        });
+        let name = if cluster == Cluster::Consul { "lictor" } else { "Consul" };
+        plan.problems.insert(0, format!(
+            "most instances of {name} are gone, and their mirrors stay: if that is intended, run `lictor migrate bridge confirm`"
+        ));
     }
 }
