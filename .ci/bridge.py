@@ -1,11 +1,13 @@
 """The steps of .ci/bridge. Times are printed, and only generous limits are asserted."""
 
+import base64
 import json
 import os
 import signal
 import time
 
 from bridge_fleet import ROOT, Agent, Programs, run, until
+from bridge_programs import Job, Vault, Watchers
 
 RULES = """node_prefix "" { policy = "read" } node_prefix "m" { policy = "write" } session_prefix "m" { policy = "write" }
     service_prefix "" { policy = "read" } service_prefix "web" { policy = "write" } key_prefix "app/" { policy = "write" }
@@ -83,7 +85,7 @@ def changes_cross(machine, own, other):
 
 def copies_follow(moved):
     token = consul.put("acl/token", NARROW)
-    assert moved.get("health/service/web", token["SecretID"])
+    assert moved.get("acl/token/self", token["SecretID"]) and moved.get("health/service/web", token["SecretID"])
     consul.expect("DELETE", f"acl/token/{token['AccessorID']}")
     took = until("a deleted token", lambda: moved.request("GET", "health/service/web", None, token["SecretID"])[0] == 403, 15)
     print(f"ok: a new token works at once, and a deleted one fails after {took:.1f} s")
@@ -92,11 +94,17 @@ def copies_follow(moved):
     moved.put("config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
     moved.expect("POST", "connect/intentions", {"SourceName": "a", "DestinationName": "web", "Action": "allow"})
     moved.expect("POST", "query", {"Name": "near", "Service": {"Service": "web"}})
-    moved.put("catalog/register", {"Node": "external", "Address": "192.0.2.1", "Service": {"Service": "db"}})
+    moved.put("catalog/register", {"Node": "external", "Address": "192.0.2.1", "Service": {"Service": "db"}, "Check": {"Name": "port", "Status": "passing"}})
     for agent in (moved, consul):
         assert agent.get("config/service-defaults/web")["Protocol"] == "http" and agent.get("query/near/execute")["Nodes"]
         assert agent.get("connect/intentions/check?source=a&destination=web")["Allowed"]
         until("an external node", lambda: agent.passing("db"))
+    for state in ("warning", "passing"):
+        [row] = moved.get("health/node/external?consistent")
+        moved.put("txn", [{"Check": {"Verb": "cas", "Check": {name: row[name] for name in ("Node", "CheckID", "Name", "ModifyIndex")} | {"Status": state}}}])
+    moved.put("agent/check/register", {"Name": "new", "TTL": "1h", "Status": "passing"})
+    moved.put("session/create", {"Checks": ["serfHealth", "new"], "TTL": "10s"})
+    moved.put("agent/check/deregister/new")
     assert "cannot change" in moved.request("PUT", "connect/ca/configuration", {"Provider": "consul", "Config": {}})[1]
     run("lictor", "lock", "at-a-server", "true")
     print("ok: writes go to Consul, and are copied")
@@ -134,6 +142,102 @@ def silent_server_is_left(moved):
     watchers_hear()
     print(f"ok: a renewal and the watchers leave a silent server within {time.monotonic() - start:.1f} s")
     run("ip", "rule", "del", "pref", "1")
+
+
+def vault_is_found(server):
+    until("Vault from both sides", lambda: all(list(agent.passing("vault")) == [server.name] for agent in [consul, *machines]))
+    assert all(server.ip in machine.dig("active.vault.service.consul") for machine in machines)
+    assert vault.run("read", "-field=value", "kv/a") == "secret"
+    print(f"ok: every machine finds Vault on {server.name}")
+
+
+def group_is_replaced():
+    def start(name, host, program):
+        machine = Agent(name, host).start(program)
+        until("a registration", lambda: machine.put("agent/service/register", {"Name": "batch", "Port": 80}) is not None)
+        return machine
+
+    def is_served(group):
+        return all(set(agent.passing("batch")) == {one.name for one in group} for agent in (consul, machines[0]))
+
+    old = [start(f"old-group{number}", 40 + number, "consul") for number in range(6)]
+    new = [start(f"new-group{number}", 50 + number, "lictor") for number in range(2)]
+    until("both groups", lambda: {one.name for one in new} <= set(status()["Machines"]["Lictor"]))
+    assert {one.name for one in new} <= set(consul.passing("batch"))
+    until("both groups", lambda: is_served(old + new))
+    for one in old:
+        one.process.terminate()
+    until("the old group to leave", lambda: len(consul.passing("batch")) == len(new))
+    took = until("only the new group", lambda: is_served(new), 10)
+    assert not status()["Problems"]
+    print(f"ok: six machines that leave Consul are gone from lictor {took:.1f} s later, without a confirmation")
+    for one in new:
+        one.stop(signal.SIGTERM)
+    until("no group", lambda: is_served([]), 10)
+    settle()
+
+
+def many_watchers(moved):
+    """Half of them watch one key, each with one of ten tokens, and the others a key of their own."""
+
+    def write(value):
+        operations = [{"KV": {"Verb": "set", "Key": key, "Value": base64.b64encode(b"%d" % value).decode()}} for key in sorted(set(keys))]
+        for first in range(0, len(operations), 64):
+            consul.put("txn", operations[first : first + 64])
+
+    keys = [f"app/w{max(0, number - 499)}" for number in range(1000)]
+    tokens = [consul.put("acl/token", NARROW)["SecretID"] for _ in range(10)]
+    queries = [(moved, key, tokens[number % 10], ["", "stale", ""][number % 3]) for number, key in enumerate(keys)]
+    job = Job("watched", moved)
+    until("the lock", job.ran)
+    for value in (1, 3):
+        write(value)
+        watchers = Watchers(queries)
+        watchers.hear(value)
+        time.sleep(5)
+        write(value + 1)
+        print(f"ok: 1,000 watchers hear of a change within {watchers.hear(value + 1):.1f} s")
+        moved.put(f"agent/check/{'fail' if value == 1 else 'pass'}/service:web")
+        until("a change of health", lambda: (moved.name in consul.passing()) == (value == 3), 10)
+        time.sleep(12)
+        found = status()
+        assert not found["Problems"] and "http_max_conns_per_client" in found["Notices"][0] and not watchers.errors
+        watchers.abandon()
+    assert job.process.poll() is None and time.time() - job.ran()[-1] < 5
+    job.stop()
+    print("ok: a lock and the mirrors outlast them, also after 1,000 abandoned queries")
+
+
+def lock_has_one_holder(moved, remaining):
+    first = Job("first", moved)
+    until("the lock", first.ran)
+    second = Job("second", remaining)
+    time.sleep(2)
+    for direction, port in (("to", "dport"), ("from", "sport")):
+        run("ip", "rule", "add", "pref", "1", direction, "127.0.0.8/29", port, "8501", "blackhole")
+    cut = time.time()
+    until("the second holder", second.ran, 120)
+    time.sleep(2)
+    ended, began = first.ran()[-1] - cut, second.ran()[0] - cut
+    assert ended < began and first.process.poll() is not None, (ended, began)
+    print(f"ok: after a cut, the first job under `consul lock` ends after {ended:.0f} s, and the second begins after {began:.0f} s")
+    for _ in range(2):
+        run("ip", "rule", "del", "pref", "1")
+    second.stop()
+    settle()
+
+
+def token_is_replaced():
+    """By one that the bridge can no longer copy."""
+    consul.expect("DELETE", f"acl/token/{bridge_token['AccessorID']}")
+    until("a problem", lambda: "token" in str(status()["Problems"]))
+    expiring = consul.put("acl/token", MANAGEMENT | {"ExpirationTTL": "2h"})["SecretID"]
+    bridge("start", *FROM, f"-token={expiring}")
+    until("a notice", lambda: "token expires at" in bridge("status", code=None))
+    bridge("start", *FROM, f"-from-token={consul.put('acl/token', MANAGEMENT)['SecretID']}")
+    settle()
+    assert "expires" not in bridge("status")
+    print("ok: a new token replaces a deleted one, and its expiry is shown")
 
 
 def kill_leader():
@@ -175,6 +279,9 @@ for one in machines:
 for key in ("counter", "watched"):
     consul.put(f"kv/app/{key}", 0)
 until("instances", lambda: len(consul.passing()) == 3)
+vault = Vault().start(former[2])
+vault.run("secrets", "enable", "-path=kv", "kv")
+vault.run("write", "kv/a", "value=secret")
 programs, moves = Programs(machines), []
 os.environ |= {
     "CONSUL_HTTP_ADDR": "https://127.0.0.21:8501", "CONSUL_HTTP_TOKEN": ROOT, "CONSUL_TLS_SERVER_NAME": "server.dc1.consul",
@@ -192,7 +299,11 @@ try:
     print(bridge("start", *FROM, f"-token={bridge_token['SecretID']}"), end="")
     move(machines[0], "lictor", signal.SIGTERM)
     copies_follow(machines[0])
+    vault_is_found(former[2])
     silent_server_is_left(machines[0])
+    group_is_replaced()
+    many_watchers(machines[0])
+    lock_has_one_holder(machines[0], machines[2])
     changes_cross(machines[0], servers[0], consul)
     changes_cross(machines[2], consul, servers[0])
     move(machines[1], "lictor", signal.SIGKILL)
@@ -204,14 +315,21 @@ try:
     time.sleep(max(0, moves[-1] + 180 - time.monotonic()))
     assert versions() == idle, versions() ^ idle
     print("ok: mirrors outlast 150 s, and an idle bridge writes nothing")
+    token_is_replaced()
     move(machines[2], "lictor", signal.SIGTERM)
     move(machines[0], "consul", signal.SIGTERM)
     move(machines[0], "lictor", signal.SIGTERM)
+    assert former[2].name in bridge("finish", code=1)
+    vault.stop()
+    vault.start(servers[2])
+    vault_is_found(servers[2])
+    vault.stop()
     large_catalog()
 
     held, ended, later = (machines[1].put("session/create", {"LockDelay": "60s"})["ID"] for _ in range(3))
     assert machines[1].put(f"kv/held?acquire={held}") and machines[1].put(f"kv/delayed?acquire={ended}")
     machines[1].put(f"session/destroy/{ended}")
+    revoked = consul.put("acl/token", NARROW)["AccessorID"]
     servers[0].put("operator/bridge/finish")
     kill_leader()
     print(bridge("finish"), end="")
@@ -223,9 +341,14 @@ try:
     assert not status()["Problems"] and "has finished" in bridge("start", *FROM, code=1)
     consul.put("kv/late", 1)
     until("a trouble", lambda: "writes that lictor lacks" in run("lictor", "troubles", code=None))
+    assert status()["Problems"][0].endswith(": keys")
+    consul.expect("DELETE", f"acl/token/{revoked}")
+    consul.expect("DELETE", "config/service-defaults/web")
+    consul.put("catalog/deregister", {"Node": "n7"})
+    until("the deletions", lambda: status()["Problems"][0].endswith("keys, config entries or intentions, tokens, the catalog (n7)"))
     bridge("stop")
     assert not versions() and len(machines[0].passing()) == 3 and machines[0].passing("db") and consul.passing("db")
-    print("ok: a later write is a trouble, and stop removes only mirrors")
+    print("ok: later writes and deletions are a trouble, and stop removes only mirrors")
 except (AssertionError, OSError):
     print(json.dumps(status(), indent=1))
     raise

@@ -60,7 +60,7 @@ class Agent:
             "acl": {"enabled": True, "default_policy": "deny", "tokens": {"agent": token}},
         }  # fmt: skip
         config["acl"]["tokens"]["master" if servers else "default"] = token
-        config |= {"server": True, "bootstrap_expect": servers} if servers else {}
+        config |= {"server": True, "bootstrap_expect": servers} if servers else {"limits": {"http_max_conns_per_client": 3000}}
         Path(f"{name}.json").write_text(json.dumps(config))
 
     def start(self, program):
