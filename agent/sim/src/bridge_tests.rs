@@ -356,7 +356,8 @@ fn check_and_set_works_on_the_rows_of_either_cluster() {
     let entry = |protocol| json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
     all.expect(3, Put, "/v1/config", &entry("http"));
     let index = all.expect(3, Get, "/v1/config/service-defaults/web", &Value::Null)["ModifyIndex"].clone();
-    let results = [(); 2].map(|()| all.expect(3, Put, &format!("/v1/config?cas={index}"), &entry("grpc")));
+    let results =
+        ["grpc", "tcp"].map(|protocol| all.expect(3, Put, &format!("/v1/config?cas={index}"), &entry(protocol)));
     assert_eq!(results, [true, false]);
     all.silent = &ADDRESSES;
     assert_eq!(all.expect(3, Get, "/v1/config/service-defaults/web", &Value::Null)["Protocol"], "grpc");
@@ -373,7 +374,7 @@ fn deletions_in_consul_are_reported_after_the_finish() {
         all.expect(3, Put, "/v1/catalog/register", &registration);
     }
     all.expect(3, Put, "/v1/config", &json!({"Kind": "service-defaults", "Name": "web"}));
-    let query = all.expect(3, Method::Post, "/v1/query", &json!({"Service": {"Service": "db"}}));
+    let query = all.expect(3, Method::Post, "/v1/query", &json!({"Name": "db", "Service": {"Service": "db"}}));
     all.expect(3, Put, &format!("{BRIDGE}/finish"), &Value::Null);
     all.until("the finish", |all| !store(&all.lictor).defers_to_consul());
     all.expect(3, Put, "/v1/catalog/register", &json!({"Node": "three", "Address": "192.0.2.3"}));

@@ -2,7 +2,7 @@
 
 use crate::call::{Method, Reply};
 use crate::forward::consul::{Consul, ConsulError, connection_limit};
-use crate::forward::{RequestContext, confirmed_view, proposal_attempt};
+use crate::forward::{RequestContext, confirmed_view, proposal_attempt, servers};
 use crate::host::{Attempt, Host};
 use crate::http::bridge::{self, Connection, Status};
 use crate::http::{self, refusal, wire};
@@ -34,10 +34,9 @@ enum BridgeError {
     #[error("{0} is not a server of Consul in the datacenter {1}")]
     NoServer(String, String),
     #[error(
-        "{0} allows only {1} connections from one address: raise limits.http_max_conns_per_client on Consul's servers to at least {min}",
-        min = Link::LIMIT_MIN
+        "{0} allows only {1} connections from one address: raise limits.http_max_conns_per_client on Consul's servers to at least {2}, and restart them"
     )]
-    Limit(String, usize),
+    Limit(String, usize, usize),
     #[error("the move cannot finish: {0}")]
     Blocked(String),
 }
@@ -157,8 +156,9 @@ async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bo
     if agent["Config"]["Server"] != true || agent["Config"]["Datacenter"] != **datacenter || is_own {
         return Err(BridgeError::NoServer(address, datacenter.clone()));
     }
+    let limit_min = Link::limit_min(servers(host).len());
     match connection_limit(&agent) {
-        Some(limit) if limit < Link::LIMIT_MIN && !is_running => Err(BridgeError::Limit(address, limit)),
+        Some(limit) if limit < limit_min && !is_running => Err(BridgeError::Limit(address, limit, limit_min)),
         _ => consul.index().await.map_err(failed),
     }
 }

@@ -8,10 +8,19 @@ use std::time::Duration;
 
 /// An agent registers its services shortly after its node.
 const SETTLING_TIME: Duration = Duration::from_secs(2);
+/// A check that fails without an output looks like one that has not run.
+const FIRST_RESULT_MAX: Duration = Duration::from_secs(30);
 
-/// The machines that are moving to lictor, and when their mirrors were last incomplete.
+/// The machines that are moving to lictor.
 #[derive(Default)]
-pub(super) struct Arrivals(BTreeMap<String, Instant>);
+pub(super) struct Arrivals(BTreeMap<String, Arrival>);
+
+#[derive(Clone, Copy)]
+struct Arrival {
+    /// When it last had no mirror, and when that was last incomplete.
+    missing: Instant,
+    incomplete: Instant,
+}
 
 impl Arrivals {
     /// Lists lictor's machines as moving from a pass that finds no mirror until their mirrors have settled.
@@ -19,15 +28,20 @@ impl Arrivals {
         let written: BTreeSet<&str> = plan.actions.iter().map(|(_, name, _)| &**name).collect();
         let former = std::mem::take(&mut self.0);
         for name in &plan.machines.lictor {
-            let is_incomplete =
-                || written.contains(name.as_str()) || lictor.checks_of(name).any(|check| awaits_result(check));
-            let since = match former.get(name) {
-                _ if !consul.node(name).is_some_and(|node| node.is_mirror()) => now,
-                Some(_) if is_incomplete() => now,
-                Some(since) if now.since(*since) < SETTLING_TIME => *since,
+            let is_incomplete = |arrival: Arrival| {
+                written.contains(name.as_str())
+                    || (now.since(arrival.missing) < FIRST_RESULT_MAX
+                        && lictor.checks_of(name).any(|check| awaits_result(check)))
+            };
+            let arrival = match former.get(name).copied() {
+                _ if !consul.node(name).is_some_and(|node| node.is_mirror()) => {
+                    Arrival { missing: now, incomplete: now }
+                }
+                Some(arrival) if is_incomplete(arrival) => Arrival { incomplete: now, ..arrival },
+                Some(arrival) if now.since(arrival.incomplete) < SETTLING_TIME => arrival,
                 _ => continue,
             };
-            self.0.insert(name.clone(), since);
+            self.0.insert(name.clone(), arrival);
         }
         plan.machines.moving = plan.machines.lictor.extract_if(.., |name| self.0.contains_key(name)).collect();
     }

@@ -43,13 +43,9 @@ pub(super) async fn find<H: Host>(
     }
     let (rows, _) = context.consul.list("catalog/nodes", 0).await?;
     let changed = rows.iter().filter(|row| is_later(&row["ModifyIndex"], index)).filter_map(|row| row["Node"].as_str());
-    // The leader of Consul writes the nodes of members, and the bridge has written the mirrors.
-    let is_external = |name: &&str| {
-        !consul.members.contains_key(&*folded(name)) && consul.store.node(name).is_some_and(|node| !node.is_mirror())
-    };
-    let mut nodes: BTreeSet<_> = changed.filter(is_external).collect();
-    nodes
-        .extend(consul.store.nodes().filter(|node| has_new_rows(node, &consul, lictor, index)).map(|node| &*node.name));
+    // The leader of Consul writes the nodes of members.
+    let mut nodes: BTreeSet<_> = changed.filter(|name| !consul.members.contains_key(&*folded(name))).collect();
+    nodes.extend(consul.store.nodes().filter(|node| has_new_rows(node, &consul, index)).map(|node| &*node.name));
     // A new token raises the first, and a restore the second.
     let finished = context.bridge.index().min(lictor.store.restore_index());
     nodes.extend(
@@ -115,18 +111,14 @@ async fn has_changed_tokens<H: Host>(
 }
 
 /// Whether a service or check on a node of Consul was written after `index`.
-fn has_new_rows(node: &Node, consul: &ClusterState, lictor: &ClusterState, index: Index) -> bool {
+fn has_new_rows(node: &Node, consul: &ClusterState, index: Index) -> bool {
     let name = &node.name;
-    // The bridge's last writes have followed the snapshot.
-    let is_mirror = node.is_mirror();
     // An agent writes the results of the checks that it runs.
     let has_agent = consul.members.contains_key(&name.folded());
     let written =
         |check: &Check| if has_agent && check.kind != "ttl" { check.create_index } else { check.modify_index };
-    let mut services = consul.store.services_of(name).filter(|service| service.modify_index > index);
-    let mut checks = consul.store.checks_of(name).filter(|check| !is_liveness(check) && written(check) > index);
-    services.any(|service| !is_mirror || lictor.store.service(name, &service.id).is_none())
-        || checks.any(|check| !is_mirror || lictor.store.check(name, &check.id).is_none())
+    consul.store.services_of(name).any(|service| service.modify_index > index)
+        || consul.store.checks_of(name).any(|check| !is_liveness(check) && written(check) > index)
 }
 
 /// Whether Consul lacks a row that lictor has adopted from it, at or before `finished`.

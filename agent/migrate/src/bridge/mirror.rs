@@ -12,6 +12,7 @@ use lictor_api::forward::confirmed_view;
 use lictor_api::forward::consul::{ConsulError, TIMEOUT};
 use lictor_api::host::{Host, sleep, unless};
 use lictor_api::http::wire::rfc3339;
+use lictor_catalog::bridge::Phase;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Command, Deregister, Store};
 use serde_json::Value;
@@ -132,6 +133,8 @@ impl Mirror {
         let lictor = read_lictor(context).await?;
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
         let mut plan = context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
+        // A write after the snapshot would be reported as a later use of Consul.
+        plan.actions.retain(|(cluster, ..)| *cluster == Cluster::Lictor || context.bridge.phase() == Phase::Running);
         let former = std::mem::take(&mut self.accepted);
         plan.actions.retain_mut(|(cluster, _, action)| {
             let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };

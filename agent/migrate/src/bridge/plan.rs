@@ -223,8 +223,11 @@ impl Planner {
 
     /// An agent without a token cannot change the node that it has taken over.
     fn unmark(&mut self, name: &Arc<str>, owner: &ClusterState) -> Option<Action> {
-        let writes = unmarking(&owner.store, owner.store.node(name)?);
-        (!writes.is_empty() && self.waited(name, Wait::Takeover) >= GOSSIP_DELAY).then_some(Action::Write(writes))
+        let node = owner.store.node(name)?;
+        let writes = unmarking(&owner.store, node);
+        // The rows that a restore has brought are outdated, and the agent is about to replace them.
+        let delay = if node.modify_index < owner.store.restore_index() { REGISTRATION_DELAY } else { GOSSIP_DELAY };
+        (!writes.is_empty() && self.waited(name, Wait::Takeover) >= delay).then_some(Action::Write(writes))
     }
 
     /// Removes a node that has no original in `source`. That also ends its sessions.

@@ -6,15 +6,24 @@ use super::forward;
 use super::home::{Rows, own_nodes};
 use crate::call::{Call, Reply};
 use crate::dispatch::execute;
-use crate::forward::RequestContext;
+use crate::forward::{RequestContext, Wait};
 use crate::host::{Attempt, Host};
 use crate::http::{self, wire};
+use lictor_base::time::format_duration;
 use lictor_catalog::model::folded;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The copy skips a state that lasts only briefly, so a client that has read it would not be woken.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: Rows) -> Attempt<Reply> {
     let mut call = Call { gzip: false, ..request.call.clone() };
+    if Wait::of(host, request).is_some_and(|wait| wait.until.since(request.begun) > WAIT_MAX) {
+        call.params = call.params.without("wait");
+        call.params.push("wait", format_duration(WAIT_MAX));
+    }
     let attempt = execute(host, host.view(), &RequestContext { call: &call, ..request.clone() }).await;
     let copy = match attempt {
         Attempt::Done(reply) if matches!(reply.status, 200 | 404) => reply,
@@ -23,6 +32,7 @@ pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: 
     call.params = call.params.without("index").without("wait").without("near");
     let original = match forward(host, &RequestContext { call: &call, ..request.clone() }, false).await {
         Some(Attempt::Done(reply)) if matches!(reply.status, 200 | 404) => reply,
+        Some(Attempt::Done(reply)) if is_unsupported(&reply) => return Attempt::Done(copy),
         Some(failure) if rows != Rows::IfAvailable => return failure,
         _ => return Attempt::Done(copy),
     };
@@ -40,6 +50,11 @@ pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: 
     };
     let rows = merge(copies, originals, &own_nodes(host));
     Attempt::Done(copy.body(wire::shown(&rows, http::pretty(host.facts(), &call))))
+}
+
+/// Whether this release of Consul lacks a route or a kind of entry that has worked here.
+fn is_unsupported(reply: &Reply) -> bool {
+    reply.status == 400 || String::from_utf8_lossy(&reply.body).contains("invalid config entry kind")
 }
 
 /// The rows of each node from its home. The nodes keep their local order, which `?near` decides.

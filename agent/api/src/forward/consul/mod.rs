@@ -78,13 +78,15 @@ impl<'a, H: Host> Consul<'a, H> {
         &self.connection.addresses
     }
 
-    /// A request that can be repeated does not wait for a server that falls silent.
+    /// No request waits for a server that falls silent, since others need its connection. One that can be repeated also
+    /// leaves a server that loses its leader.
     async fn attempt(&self, address: &str, call: &Call) -> Result<Reply, SendError> {
         const SILENT: &str = "a server is silent or has no leader";
         if let Some(cause) = self.outage(call).or_else(|| self.link.avoids(address).then(|| SILENT.to_owned())) {
             return Err(SendError::NotSent(cause));
         }
-        let is_left = || self.outage(call).is_some() || (is_repeatable(call) && self.link.avoids(address));
+        let has_alternative = || self.link.avoids(address) && (is_repeatable(call) || self.link.is_silent(address));
+        let is_left = || self.outage(call).is_some() || has_alternative();
         let sent = self.state.transport.send(&self.connection, address, call);
         let result = unless(self.await_probe(is_left), sent).await;
         result.unwrap_or_else(|| Err(SendError::Lost(self.outage(call).unwrap_or_else(|| SILENT.to_owned()))))

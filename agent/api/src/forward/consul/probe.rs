@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Consul changes its limit on a reload.
+/// Consul changes its limit on a reload, although older releases go on showing the former one.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(10);
 /// A usual number of different blocking queries of one machine, for keys and locks.
 const QUERIES_PER_MACHINE: usize = 10;
@@ -65,14 +65,15 @@ impl<H: Host> Consul<'_, H> {
 
     /// Describes a limit of connections that is too low for this server's clients, or will be for so many machines.
     pub fn shortage(&self, machines: usize) -> Option<String> {
-        let (limit, capacity) = self.link.capacity();
+        let (limit, capacity) = self.link.capacity()?;
         let polled = self.state.queries.polled();
         let needed = (machines * QUERIES_PER_MACHINE).max(if polled > 0 { capacity + polled } else { 0 });
-        let advice = (limit.saturating_mul(needed) / capacity.max(1)).div_ceil(100).saturating_mul(100);
+        let advice = (limit * needed).div_ceil(capacity.max(1)).next_multiple_of(100);
         (needed > capacity).then(|| {
             format!(
                 "Consul has connections for {capacity} different blocking queries of each lictor server, and further ones \
-                 ({polled} now) see changes late: raise limits.http_max_conns_per_client on its servers from {limit} to {advice}"
+                 ({polled} now) see changes late: raise limits.http_max_conns_per_client on its servers from {limit} to {advice}, \
+                 and restart them"
             )
         })
     }

@@ -9,6 +9,7 @@ use crate::call::{Call, Reply};
 use crate::forward::Wait;
 use crate::host::{Host, sleep, unless};
 use crate::state::bridge::SendError;
+use lictor_base::sync::lock;
 use std::time::Duration;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -24,7 +25,7 @@ impl<H: Host> Consul<'_, H> {
         let subscription = self.state.queries.subscribe(call, wait.index, token);
         let query = &subscription.query;
         // A token that Consul refuses must not learn when the data changes.
-        if query.first_token != token {
+        if *lock(&query.accepted_token) != Some(token) {
             let reply = self.send(call, TIMEOUT).await?;
             if !is_unchanged(&reply, wait) {
                 return Ok(reply);
@@ -33,14 +34,17 @@ impl<H: Host> Consul<'_, H> {
         let turn = unless(sleep(self.host, wait.until.since(self.host.now())), query.turn.lock()).await;
         if turn.is_some() && query.change.get().is_none() {
             let reply = self.await_change(call, wait).await?;
-            if is_result(&reply) && reply.index() > Some(wait.index) {
+            if !is_result(&reply) {
+                *lock(&query.accepted_token) = None;
+            } else if reply.index() > Some(wait.index) {
                 query.change.get_or_init(|| (token, reply.clone()));
             }
             return Ok(reply);
         }
         drop(turn);
         match query.change.get() {
-            Some((other, reply)) if *other == token => Ok(reply.clone()),
+            // The response may have been on its way before this request arrived.
+            Some((other, reply)) if *other == token && !call.params.has("consistent") => Ok(reply.clone()),
             _ => self.send(call, TIMEOUT).await,
         }
     }

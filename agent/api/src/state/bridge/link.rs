@@ -93,7 +93,9 @@ impl Default for Link {
 
 impl Link {
     /// The lowest limit of connections with which a bridge starts.
-    pub(crate) const LIMIT_MIN: usize = RESERVE + 2 * SHARE_MIN;
+    pub(crate) const fn limit_min(own_servers: usize) -> usize {
+        RESERVE + own_servers * SHARE_MIN
+    }
 
     /// Forgets the results of probes, which may have used other credentials.
     pub(crate) fn reset(&self, addresses: &[String]) {
@@ -137,15 +139,19 @@ impl Link {
         self.gate.set_capacity(state.share() / 4);
     }
 
-    /// Consul's limit, and how many blocking queries of this server fit into it.
-    pub(crate) fn capacity(&self) -> (usize, usize) {
+    /// Consul's limit, and how many blocking queries of this server fit into it. `None` if a higher one would not help.
+    pub(crate) fn capacity(&self) -> Option<(usize, usize)> {
         let state = lock(&self.state);
-        (state.limit(), state.share() / 2 * state.servers.len())
+        (state.share() < SHARE_MAX).then(|| (state.limit(), state.share() / 2 * state.servers.len()))
     }
 
     /// Whether another server is more useful.
     pub(crate) fn avoids(&self, address: &str) -> bool {
         lock(&self.state).avoids(address)
+    }
+
+    pub(crate) fn is_silent(&self, address: &str) -> bool {
+        lock(&self.state).servers.get(address).is_some_and(|server| server.rank() == 0)
     }
 
     /// Why no server can serve a request, if so.
@@ -201,7 +207,7 @@ mod tests {
         link.set_limit("b", 108);
         link.divide(3);
         let fill = |now| std::iter::from_fn(|| link.begin_wait(now, now + 30 * SECOND)).count();
-        assert_eq!((fill(now), link.capacity()), (20, (108, 20)));
+        assert_eq!((fill(now), link.capacity()), (20, Some((108, 20))));
         link.end_wait("a", now + 30 * SECOND);
         assert_eq!(fill(now + 29 * SECOND), 1);
         assert_eq!(fill(now + 30 * SECOND), 19);

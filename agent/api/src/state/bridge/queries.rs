@@ -25,8 +25,8 @@ impl std::fmt::Debug for Queries {
 
 #[derive(Default)]
 pub(crate) struct Query {
-    /// The digest of the first client's token.
-    pub(crate) first_token: [u8; 32],
+    /// The digest of the first client's token, until a request of any client fails.
+    pub(crate) accepted_token: Mutex<Option<[u8; 32]>>,
     /// Held by the client whose request waits at Consul.
     pub(crate) turn: futures_util::lock::Mutex<()>,
     /// The response with a later index, and the digest of the token that has got it.
@@ -50,8 +50,8 @@ impl Queries {
         let mut shared = lock(&self.shared);
         // A response that is older than the request may lack a later write.
         let current = shared.remove(&key).filter(|(query, _)| query.change.get().is_none());
-        let (query, clients) =
-            current.unwrap_or_else(|| (Arc::new(Query { first_token: token, ..Query::default() }), 0));
+        let create = || Arc::new(Query { accepted_token: Mutex::new(Some(token)), ..Query::default() });
+        let (query, clients) = current.unwrap_or_else(|| (create(), 0));
         shared.insert(key.clone(), (Arc::clone(&query), clients + 1));
         Subscription { queries: self, key, query }
     }
