@@ -1,6 +1,6 @@
 //! One xDS stream of a client outside the mesh: checks its token, and watches the services that it requests.
 
-use super::quota::{Quota, Share};
+use super::quota::{Quota, Share, token_hash};
 use super::status::{Code, Status};
 use super::stream::{NEXT_STREAM_ID, invalid, ticks};
 use super::watches::Watches;
@@ -32,7 +32,7 @@ static TARGETS: Quota = Quota::new(20_480);
 const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
 /// The tokens that were deleted or have expired under a stream, the latest first.
-static LOST_TOKENS: Mutex<VecDeque<Secret>> = Mutex::new(VecDeque::new());
+static LOST_TOKENS: Mutex<VecDeque<u64>> = Mutex::new(VecDeque::new());
 const LOST_TOKENS_MAX: usize = 64;
 
 #[derive(PartialEq)]
@@ -227,13 +227,14 @@ impl DiscoveryStream {
 
     /// Only a token that has read a service here can raise the condition. The client's retries keep it up.
     fn report_lost_token(&self) {
+        let token = token_hash(&self.token);
         let mut lost = lock(&LOST_TOKENS);
-        if !lost.contains(&self.token) {
+        if !lost.contains(&token) {
             if self.shares.is_empty() {
                 return;
             }
             lost.truncate(LOST_TOKENS_MAX - 1);
-            lost.push_front(self.token.clone());
+            lost.push_front(token);
         }
         let condition = || {
             let client = self.session.client();

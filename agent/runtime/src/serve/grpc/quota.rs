@@ -8,8 +8,12 @@ use std::sync::{LazyLock, Mutex};
 
 /// How many shares a token may hold for each that is free.
 const RATIO: usize = 4;
+
 /// Tokens are told apart by a hash, so that no secret is compared.
-static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+pub(super) fn token_hash(token: &Secret) -> u64 {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    HASHER.hash_one(token.reveal())
+}
 
 pub(super) struct Quota(Mutex<Usage>);
 
@@ -30,7 +34,7 @@ impl Quota {
     }
 
     pub(super) fn take(&'static self, token: &Secret) -> Option<Share> {
-        let holder = HASHER.hash_one(token.reveal());
+        let holder = token_hash(token);
         let mut usage = lock(&self.0);
         if usage.held.get(&holder).copied().unwrap_or_default() >= RATIO * usage.free {
             return None;
