@@ -11,7 +11,7 @@ from bridge_programs import Job, Vault, Watchers
 
 RULES = """node_prefix "" { policy = "read" } node_prefix "m" { policy = "write" } session_prefix "m" { policy = "write" }
     service_prefix "" { policy = "read" } service_prefix "web" { policy = "write" } key_prefix "app/" { policy = "write" }
-    query_prefix "" { policy = "read" }"""
+    query_prefix "" { policy = "read" } agent_prefix "m" { policy = "read" }"""
 MANAGEMENT = {"Policies": [{"Name": "global-management"}]}
 NARROW = {"Policies": [{"Name": "app"}]}
 # The bridge begins with the first, which falls silent later.
