@@ -24,7 +24,8 @@ use uuid::Uuid;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
-/// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, and typed results of checks.
+/// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
+/// verdicts of callers.
 pub const FEATURE_LEVEL: u32 = 14;
 
 /// The feature level from which on there is a journal.

@@ -9,8 +9,8 @@ use crate::acl::Principal;
 use crate::call::{Call, Reply};
 use crate::forward::{CALL_TIMEOUT, RequestContext, unserved_response};
 use crate::host::{Host, Operation, sleep, unless};
-use crate::http::options;
 use crate::http::route::ServedBy;
+use crate::http::{options, reports};
 use crate::state::admission::{Admission, Class, Gate, Permit, Requester};
 use lictor_base::time::Instant;
 use lictor_catalog::model::NodeName;
@@ -37,13 +37,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
 pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 /// The routes of [`Class::Health`], by the beginning of their paths. Operators need theirs to end an overload.
-const URGENT_PATHS: [&str; 7] = [
+const URGENT_PATHS: [&str; 8] = [
     "/v1/session/renew/",
     "/v1/session/create",
     "/v1/session/destroy/",
     "/v1/catalog/register",
     "/v1/catalog/deregister",
     "/v1/health/troubles",
+    reports::PATH,
     "/v1/operator/",
 ];
 
@@ -206,8 +207,14 @@ pub(crate) fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
     response.with("retry-after", named.map_or(1, |delay| delay.as_secs().max(1)).to_string())
 }
 
+pub(crate) fn is_report(request: &RequestContext<'_>) -> bool {
+    request.call.path == reports::PATH && request.operation() != Operation::Read
+}
+
 fn class_of_call(request: &RequestContext<'_>) -> Class {
-    if URGENT_PATHS.iter().any(|path| request.call.path.starts_with(path)) {
+    if is_report(request) {
+        Class::Background
+    } else if URGENT_PATHS.iter().any(|path| request.call.path.starts_with(path)) {
         Class::Health
     } else if request.operation() == Operation::Read {
         Class::Read
@@ -258,7 +265,7 @@ pub(crate) fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> R
     }
 }
 
-const fn accessor(principal: &Principal) -> Option<uuid::Uuid> {
+pub(crate) const fn accessor(principal: &Principal) -> Option<uuid::Uuid> {
     if let Principal::Token(accessor) = principal { Some(*accessor) } else { None }
 }
 

@@ -1,6 +1,7 @@
-//! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300
+//! Minimums, monitors and callers in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300
 //! seeds.
 
+mod callers;
 mod fleet;
 
 use crate::net::Endpoint;

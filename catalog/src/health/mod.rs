@@ -1,8 +1,9 @@
-//! A service's minimum of instances, and what monitors check.
+//! A service's minimum of instances, what monitors check, and what callers may remove.
 //!
 //! While fewer instances pass than the minimum, the store *retains* failing ones, and discovery includes them. A retained
 //! instance is read with one more check, its marker. So partial stores carry the decision in a format that every release reads.
 
+mod callers;
 mod compat;
 mod contact;
 mod settings;
@@ -21,6 +22,7 @@ use serde_json::{Map, Value};
 
 const MARKER: &str = "_retained";
 pub(crate) const REACHABLE: &str = "_reachable";
+const CALLERS: &str = "_callers";
 /// The header that holds the [extra fields](CheckDefinition::extra) as JSON. Earlier releases pass it on unchanged.
 pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
 
@@ -29,11 +31,11 @@ pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
 pub enum HealthCommand {
     /// Ends the retention of instances that have failed for too long.
     Expire,
-    /// What monitors have found.
+    /// What monitors and callers have found.
     Verdicts(Vec<Verdict>),
 }
 
-/// The monitors' result for one target. It applies only while that target is unchanged.
+/// The result of the votes on one target. It applies only while that target is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     pub(crate) node: NodeName,
@@ -47,7 +49,7 @@ pub struct Verdict {
 pub enum Decision {
     /// With its output.
     Status(Status, String),
-    /// It is no longer known whether the instance is reachable.
+    /// It is no longer known whether the instance is reachable, or fails its callers.
     Unknown,
     /// The instance, or the node of a ping, has been critical for too long.
     Deregister,
@@ -57,11 +59,17 @@ pub enum Decision {
 
 impl HealthCommand {
     pub(crate) fn level(&self) -> u32 {
-        let is_typed = |verdict: &Verdict| matches!(verdict.decision, Decision::Failure(..));
+        let is_new = |verdict: &Verdict| matches!(verdict.decision, Decision::Failure(..)) || verdict.is_of_callers();
         match self {
-            Self::Verdicts(verdicts) if verdicts.iter().any(is_typed) => LIVENESS_LEVEL,
+            Self::Verdicts(verdicts) if verdicts.iter().any(is_new) => LIVENESS_LEVEL,
             Self::Verdicts(_) | Self::Expire => HEALTH_LEVEL,
         }
+    }
+}
+
+impl Verdict {
+    pub(crate) const fn is_of_callers(&self) -> bool {
+        matches!(self.subject, Subject::Callers(_))
     }
 }
 
@@ -98,10 +106,20 @@ impl Check {
         self.kind == MARKER
     }
 
-    /// Whether it is the monitors' check of an instance's address, which the instance's agent must leave alone.
+    /// Whether monitors or callers decide this check of an instance, so that the instance's agent must leave it alone.
+    #[doc(hidden)]
+    pub fn is_verdict(&self) -> bool {
+        self.is_derived(REACHABLE) || self.is_derived(CALLERS)
+    }
+
+    /// Whether it is the monitors' check of an instance's address.
     #[doc(hidden)]
     pub fn is_reachability(&self) -> bool {
-        self.kind == REACHABLE && folded(&self.id) == folded(&format!("{REACHABLE}:{}", self.service_id))
+        self.is_derived(REACHABLE)
+    }
+
+    fn is_derived(&self, kind: &str) -> bool {
+        self.kind == kind && folded(&self.id) == folded(&format!("{kind}:{}", self.service_id))
     }
 }
 
@@ -118,7 +136,7 @@ impl CheckId {
         let id = folded(self);
         // The maintenance of the node is that of the instance without an ID.
         let (prefix, instance) = id.split_once(':').unwrap_or_default();
-        let is_derived = [MARKER, REACHABLE].contains(&prefix) || Self::from(&*id).is_maintenance();
+        let is_derived = [MARKER, REACHABLE, CALLERS].contains(&prefix) || Self::from(&*id).is_maintenance();
         if is_derived && instance != &*folded(service_id) { Err(ReservedId(self.clone())) } else { Ok(()) }
     }
 }

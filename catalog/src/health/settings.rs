@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 const MINIMUM: &str = "lictor-min-available";
 const PROBE: &str = "lictor-probe";
+const REPORTERS: &str = "lictor-reporters";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
@@ -37,6 +38,11 @@ impl Settings {
 }
 
 impl ConfigEntry {
+    /// The services whose reports may remove an instance.
+    pub(super) fn reporters(&self) -> impl Iterator<Item = &str> {
+        self.meta().get(REPORTERS).into_iter().flat_map(|names| names.split(',')).map(str::trim)
+    }
+
     /// Refuses every unknown setting. Only for new writes, since released levels apply entries that have some.
     ///
     /// # Errors
@@ -44,6 +50,9 @@ impl ConfigEntry {
     #[doc(hidden)]
     pub fn ensure_known_settings(&self) -> Result<(), Invalid> {
         let Self::ServiceDefaults(entry) = self else { return Ok(()) };
+        if let Some(name) = self.reporters().find(|name| name.is_empty() || name.contains(['*', ' '])) {
+            return Err(Invalid(format!(r#"Meta {REPORTERS} has the name {name:?}: list services, as in "web,api""#)));
+        }
         // Keys with a colon hold the entry's own newer fields.
         refuse_misspelt(&entry.meta, |key| key.starts_with("lictor-") && !key.contains(':'))
     }
@@ -51,7 +60,9 @@ impl ConfigEntry {
 
 /// `is_similar` gets each other key in lower case, and with dashes for underscores.
 fn refuse_misspelt(meta: &BTreeMap<String, String>, is_similar: impl Fn(&str) -> bool) -> Result<(), Invalid> {
-    let mut others = meta.keys().filter(|key| ![MINIMUM, PROBE].contains(&key.as_str()));
+    let mut others = meta.keys().filter(|key| ![MINIMUM, PROBE, REPORTERS].contains(&key.as_str()));
     let misspelt = others.find(|key| is_similar(&key.to_ascii_lowercase().replace('_', "-")));
-    misspelt.map_or(Ok(()), |key| Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM} or {PROBE}"))))
+    misspelt.map_or(Ok(()), |key| {
+        Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM}, {PROBE} or {REPORTERS}")))
+    })
 }

@@ -1,9 +1,9 @@
-//! What monitors check: external nodes by consul-esm's conventions, and the addresses of instances.
+//! What is voted on: external nodes by consul-esm's conventions, the addresses of instances, and their callers' results.
 
-use super::{Contact, Decision, REACHABLE, Verdict};
+use super::{CALLERS, Contact, Decision, REACHABLE, Verdict};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::command::LIVENESS_LEVEL;
-use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, ServiceId, Status};
+use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, Service, ServiceId, Status};
 use crate::store::{PoolKey, Store, mix};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -23,6 +23,8 @@ pub enum Subject {
     Check(CheckId),
     /// The address of an instance.
     Instance(ServiceId),
+    /// How an instance serves its callers.
+    Callers(ServiceId),
 }
 
 /// What a monitor does for a target.
@@ -34,6 +36,8 @@ pub enum Test {
     Check(Box<CheckDefinition>),
     /// Opens a TCP connection to this host and port.
     Connect(String, u16),
+    /// Nothing: callers report what happens to their own requests.
+    Reports,
 }
 
 impl Test {
@@ -43,6 +47,7 @@ impl Test {
         match self {
             Self::Ping(_) => (seconds(10), seconds(5)),
             Self::Connect(..) => (seconds(3), seconds(2)),
+            Self::Reports => (seconds(5), Duration::ZERO),
             Self::Check(check) => {
                 let interval = if check.interval.is_zero() { seconds(30) } else { check.interval.max(seconds(1)) };
                 let timeout =
@@ -104,7 +109,7 @@ impl Target {
             Test::Check(check) if !self.check.service_id.is_empty() => {
                 (!check.deregister_after.is_zero()).then(|| check.deregister_after.max(DEREGISTER_AFTER_MIN))
             }
-            Test::Check(_) | Test::Connect(..) => None,
+            Test::Check(_) | Test::Connect(..) | Test::Reports => None,
         }
     }
 
@@ -192,6 +197,12 @@ impl Store {
             name: name.to_owned(),
             ..Check::default()
         };
+        let of_instance = |instance: &Service, kind: &str, name: &str| Check {
+            service_id: instance.id.clone(),
+            service_name: instance.name.clone(),
+            kind: kind.to_owned(),
+            ..named(&format!("{kind}:{}", instance.id), name)
+        };
         let mut takes_verdicts = true;
         let mut contact = Contact::Unknown;
         let (test, created, check, status) = match &subject {
@@ -218,17 +229,23 @@ impl Store {
                 let (status, verdicts_apply) = self.retention.reachability(instance)?;
                 takes_verdicts = verdicts_apply;
                 let check = Check {
-                    service_id: instance.id.clone(),
-                    service_name: instance.name.clone(),
-                    kind: REACHABLE.to_owned(),
                     status: status.unwrap_or_default(),
-                    ..named(&format!("{REACHABLE}:{}", instance.id), "Reachable by monitors")
+                    ..of_instance(instance, REACHABLE, "Reachable by monitors")
                 };
                 if self.check(&node.name, &check.id).is_some_and(|other| !other.is_reachability()) {
                     return None;
                 }
                 let host = if probed.address.is_empty() { &node.address } else { &probed.address };
                 (Test::Connect(host.clone(), probed.port), instance.create_index, check, status)
+            }
+            Subject::Callers(id) => {
+                let instance = self.service(&node.name, id)?;
+                let check = Check { status: Status::Critical, ..of_instance(instance, CALLERS, "Serves its callers") };
+                let stored = self.check(&node.name, &check.id);
+                if stored.is_some_and(|other| !other.is_verdict()) {
+                    return None;
+                }
+                (Test::Reports, instance.create_index, check, stored.map(|check| check.status))
             }
             Subject::Node | Subject::Check(_) => return None,
         };

@@ -88,8 +88,8 @@ impl Store {
         store.drop_checks(&key, "", |_| true);
         for service in listed {
             store.services.remove(&key, &service.id.folded());
-            // The agent cannot know what the leader and the monitors have decided.
-            store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_reachability());
+            // The agent cannot know what the leader and the voters have decided.
+            store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_verdict());
         }
         let ids: BTreeSet<_> = own.iter().map(|service| &service.id).collect();
         for check in checks.filter(|check| check.service_id.is_empty() || ids.contains(&check.service_id)) {

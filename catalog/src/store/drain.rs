@@ -54,7 +54,7 @@ impl Store {
     }
 
     /// The checks of an instance and of its node.
-    pub(super) fn checks_affecting(&self, instance: &Service) -> impl Iterator<Item = &Arc<Check>> {
+    pub(crate) fn checks_affecting(&self, instance: &Service) -> impl Iterator<Item = &Arc<Check>> {
         let node = instance.node.folded();
         [self.checks.of_instance(&node, ""), self.checks.of_instance(&node, &instance.id.folded())]
             .into_iter()

@@ -83,10 +83,10 @@ impl Store {
         self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
     }
 
-    /// This partial store without the checks of monitors, which agents of earlier releases would remove.
+    /// This partial store without the checks of monitors and callers, which agents of earlier releases would remove.
     #[must_use]
     pub fn without_reachability(mut self) -> Self {
-        for check in self.checks.clone().iter().filter(|check| check.is_reachability()) {
+        for check in self.checks.clone().iter().filter(|check| check.is_verdict()) {
             self.checks.remove(&check.node.folded(), &check.id.folded());
         }
         self
@@ -277,7 +277,7 @@ impl Store {
         }
         // Some clients register a service first and its checks later. The time without checks must not count as having
         // passed.
-        if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !check.is_reachability()) {
+        if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !check.is_verdict()) {
             row.has_passed &= has_returned;
         }
         if state == State::Passing && !row.has_passed {
@@ -328,7 +328,7 @@ impl Store {
     pub(super) fn update_retention(&mut self, change: &mut Change) {
         let mut instances = std::mem::take(&mut change.instances);
         if self.feature_level >= LIVENESS_LEVEL {
-            // Monitors stop testing an instance when it gets a proxy.
+            // Monitors test an instance at its proxy, and so not at all behind one without a port.
             let proxies = instances.iter().filter_map(|Key([node, id])| self.services.get(node, id));
             let destinations = proxies.filter_map(|proxy| Some(Key([proxy.node.folded(), destination_of(proxy)?])));
             instances.extend(Vec::from_iter(destinations));
@@ -366,7 +366,7 @@ impl Store {
     pub(super) fn apply_health(&mut self, command: &HealthCommand, change: &mut Change) {
         // `Expire` needs no work here: every entry ends the retentions that are due.
         let HealthCommand::Verdicts(verdicts) = command else { return };
-        if !self.has_had_monitors() {
+        if !self.has_had_monitors() && (verdicts.is_empty() || !verdicts.iter().all(Verdict::is_of_callers)) {
             self.retention.first_verdict = change.index;
         }
         for verdict in verdicts {
@@ -390,6 +390,12 @@ impl Store {
             return self.bump_node(&node, change);
         }
         if let Some((status, output, contact)) = decision.result() {
+            // Other instances may have failed since the leader has decided.
+            if verdict.is_of_callers()
+                && !self.service(&node, &check.service_id).is_some_and(|one| self.is_removable(one))
+            {
+                return;
+            }
             let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
             let check = Check { status, output: output.to_owned(), definition, ..check.clone() };
             let check = if self.feature_level >= LIVENESS_LEVEL { check.with_contact(contact) } else { check };
@@ -402,6 +408,7 @@ impl Store {
                 Subject::Check(_) | Subject::Instance(_) => {
                     self.remove_service(&node, &check.service_id.folded(), change)
                 }
+                Subject::Callers(_) => {}
             }
         }
     }

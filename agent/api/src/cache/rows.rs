@@ -113,7 +113,7 @@ pub async fn alias_status<H: Host>(host: &H, node: &str, service: &str, token: S
     let is_relevant = |of: &str| of.is_empty() || folded(of) == folded(service);
     let followed = rows
         .checks_of(node)
-        .filter(|check| is_relevant(&check.service_id) && check.kind != alias::KIND && !check.is_reachability());
+        .filter(|check| is_relevant(&check.service_id) && check.kind != alias::KIND && !check.is_verdict());
     let (status, output) = alias::follow(followed.map(|check| &**check));
     Outcome::Followed { status, output }
 }

@@ -462,6 +462,8 @@ pub enum Composite {
     Ca { settings: Box<lictor_config::signing::CaSettings>, forced: bool },
     /// The votes of monitors, at the leader.
     Votes,
+    /// Records or lists the reports of callers, at the leader.
+    Reports,
     /// Reads or changes the bridge to Consul, at the leader.
     Bridge,
     /// Deregisters this instance, also at its agent; at the leader.

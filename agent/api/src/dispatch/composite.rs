@@ -46,6 +46,7 @@ pub(super) async fn respond<H: Host>(
         Composite::Removal(instance) => {
             return Box::pin(super::removal::remove(host, request, caller, &instance)).await;
         }
+        Composite::Reports => return super::reports::respond(host, request, caller),
         Composite::Votes => super::monitors::list(host, request.call, caller),
         Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {

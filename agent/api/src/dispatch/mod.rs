@@ -14,6 +14,7 @@ pub(crate) mod monitors;
 mod read;
 mod readiness;
 mod removal;
+mod reports;
 mod topics;
 mod translate;
 pub mod troubles;
@@ -171,9 +172,10 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
         let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
     }
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
-    // The sender repeats a large read outside its batch, and has other sources for one that may be stale.
+    // The sender repeats a large read outside its batch, and has other sources for one that may be stale. A report is
+    // followed by a newer one.
     let is_final = |reason| match reason {
-        Unserved::Busy => request.batched,
+        Unserved::Busy => request.batched || admission::is_report(request),
         _ => blocks_until.is_none() && ["cached", "stale"].iter().any(|mode| request.call.params.has(mode)),
     };
     let attempt = || attempt(host, request);

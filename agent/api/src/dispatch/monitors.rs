@@ -73,8 +73,8 @@ pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
         tally.set_epoch(view.epoch);
         if tally.has_monitors() || view.store.expects_monitors() {
             tally.update_targets(&host.view().store, host.now());
-            polls = tally.list(is_selected, host.now());
         }
+        polls = tally.list(is_selected, host.now());
     }
     for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
         let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));

@@ -7,7 +7,7 @@
 use super::serve_route;
 use crate::acl::{Permissions, Principal};
 use crate::authorize;
-use crate::call::{Call, Reply};
+use crate::call::{Call, Params, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::forward::{servers, status};
 use crate::host::{Host, sleep, unless};
@@ -15,7 +15,7 @@ use crate::http::answer::Freshness;
 use crate::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
-use crate::http::{self, Context};
+use crate::http::{self, Context, reports};
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
@@ -52,6 +52,8 @@ pub(super) async fn complete<H: Host>(
         return (refusal.clone(), route);
     }
     let meta = reply.as_ref().map(ResponseMeta::of);
+    let has_leader = meta.is_some_and(|meta| meta.known_leader == Some(true));
+    let (reported, hides_reports) = if has_leader { reported(host, call).await } else { Default::default() };
     let secret = host.speakers().secret_for(call.secret());
     let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
@@ -67,7 +69,8 @@ pub(super) async fn complete<H: Host>(
         known.extend(no_leader_trouble(host, meta, &active, &permissions));
         announced = of_members(&host.local(), host.facts().node_id, &noting);
     }
-    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out());
+    announced.extend(reported);
+    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out() || hides_reports);
 
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
@@ -134,6 +137,25 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
         None => within(if has_state { STALE_TIMEOUT } else { Duration::ZERO }, &stale).await.filter(is_served),
     };
     served.map_or((None, None), |(reply, route)| (Some(reply), route))
+}
+
+/// The instances that fail for their callers, which only the leader knows, and whether ACLs hide some.
+async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
+    let mut params = Params::default();
+    for (name, value) in call.params.iter().filter(|(name, _)| ["token", "dc", "datacenter"].contains(name)) {
+        params.push(name, value);
+    }
+    let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
+    let reply = unless(sleep(host, LEADER_TIMEOUT), Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
+    let listed = reply.and_then(|reply| match reply.status {
+        // A leader of an earlier release has no reports, and a blocked endpoint takes none.
+        403 | 404 => Some((Vec::new(), false)),
+        _ => Some((serde_json::from_slice(&reply.body).ok()?, ResponseMeta::of(&reply).is_filtered)),
+    });
+    listed.unwrap_or_else(|| {
+        let output = "The leader has not responded, so the instances that fail only for their callers are unknown.";
+        (vec![WireTrouble::of_visibility("no-reports", "Reports unavailable", output.to_owned(), "")], false)
+    })
 }
 
 /// The trouble of a cluster without a leader, if that is the case.

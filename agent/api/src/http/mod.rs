@@ -31,6 +31,8 @@ pub mod pattern;
 pub mod prepared;
 pub mod refusal;
 pub mod registration;
+#[doc(hidden)]
+pub mod reports;
 pub mod route;
 pub mod routes;
 pub mod servers;

@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A parameter that a request gains for each datacenter that it leaves.
-const ORIGIN: &str = "x-lictor-origin";
+pub(crate) const ORIGIN: &str = "x-lictor-origin";
 /// To a named datacenter, and from there to its primary.
 const CROSSINGS_MAX: usize = 2;
 /// How long the response to a write at the primary waits for its copy here, so that the client reads its own write.

@@ -49,6 +49,7 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
             Some(kind(definition)?).filter(|kind| !matches!(kind, Kind::Udp(_))).ok_or(Unsupported::Kind)?
         }
         Test::Connect(host, port) => Kind::Tcp(TcpCheck { address: host_and_port(host, *port), ..TcpCheck::default() }),
+        Test::Reports => return Err(Unsupported::Kind),
     };
     let (interval, timeout) = test.timing();
     Ok(CheckSpec {

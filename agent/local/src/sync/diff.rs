@@ -104,7 +104,7 @@ impl ServiceDiff<'_> {
     fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
         // The sender of a request waits for its answer. One that is still there at the next read has lost its sender.
         let is_awaited = check.is_removal_request() && (check.output.is_empty() || check.modify_index == Index(0));
-        if folded(&check.id) == folded(SERF_HEALTH) || check.is_reachability() || is_awaited {
+        if folded(&check.id) == folded(SERF_HEALTH) || check.is_verdict() || is_awaited {
             return None;
         }
         let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());

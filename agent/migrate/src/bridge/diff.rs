@@ -96,8 +96,8 @@ impl Rows {
         for service in target.services_of(&node.name).filter(|service| !services.contains(&service.id.folded())) {
             writes.push(Command::Deregister(Deregister::Service(node.name.clone(), service.id.clone())));
         }
-        // lictor's monitors add checks of their own.
-        let is_own = |check: &Check| cluster == Cluster::Lictor && check.is_reachability();
+        // lictor's monitors and callers add checks of their own.
+        let is_own = |check: &Check| cluster == Cluster::Lictor && check.is_verdict();
         for check in target.checks_of(&node.name).filter(|check| services.contains(&check.service_id.folded())) {
             if !checks.contains(&check.id.folded()) && !is_own(check) {
                 writes.push(Command::Deregister(Deregister::Check(node.name.clone(), check.id.clone())));

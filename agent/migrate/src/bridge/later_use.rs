@@ -142,5 +142,5 @@ fn has_lost_rows(node: &Node, consul: &ClusterState, lictor: &ClusterState, fini
 
 /// Whether a cluster or the bridge writes this check by itself.
 fn is_liveness(check: &Check) -> bool {
-    matches!(check.id.as_str(), SERF_HEALTH | MIRROR) || check.is_reachability()
+    matches!(check.id.as_str(), SERF_HEALTH | MIRROR) || check.is_verdict()
 }

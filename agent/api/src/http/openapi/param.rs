@@ -229,6 +229,7 @@ pub(crate) const TARGETS: &[Param] = &[
     Param::new("service", Text, "Only the checks of this service and its nodes."),
     Param::new("node", Text, "Only the checks on this node."),
 ];
+pub(crate) const REPORTED: &[Param] = &[Param::new("service", Text, "Only the instances and proxies of this service.")];
 /// Filters the journal of changes.
 pub const CHANGES: &[Param] = &[
     Param::new("since", Duration, "Only what has changed in this time, as in `10m`.").invalid_status(400),

@@ -1,12 +1,14 @@
 //! The routes of health and of recent changes.
 
-use super::entries::get;
-use crate::http::openapi::{list, param};
+use super::entries::{catalog_write, get};
+use super::responses::INVALID_REQUEST;
+use crate::call::Method;
+use crate::http::openapi::{json, list, param};
 use crate::http::route::Permission::{Filtered, ReadTersely};
-use crate::http::route::Route;
 use crate::http::route::ServedBy::Catalog;
+use crate::http::route::{Body, Route};
 use crate::http::wire::{HealthEntry, WireChange, WireCheck, WireInstanceHealth, WireTrouble};
-use crate::http::{changes, health, mesh};
+use crate::http::{changes, health, mesh, reports};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -51,10 +53,23 @@ pub(super) const ROUTES: &[Route] = &[
         list::<WireTrouble>(),
     ),
     get("/v1/health/votes", Filtered, Catalog, health::votes).says(
-        "The checks that monitors run, with their votes; an addition to Consul's API",
+        "The votes of monitors and callers; an addition to Consul's API",
         &[param::DATACENTER, param::TARGETS],
         list::<crate::http::wire::votes::WireMonitoredCheck>(),
     ),
+    get(reports::PATH, Filtered, Catalog, reports::at_leader).says(
+        "The instances that fail for callers and are not removed; an addition to Consul's API",
+        &[param::DATACENTER, param::REPORTED],
+        list::<WireTrouble>(),
+    ),
+    catalog_write(Method::Put, reports::PATH, Filtered, Body::Json, reports::at_leader)
+        .says(
+            "Reports a caller's results with the instances of a service; an addition to Consul's API",
+            &[param::DATACENTER],
+            &[],
+        )
+        .reads(json::<reports::CallerReport>())
+        .or(&[INVALID_REQUEST]),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "Recent changes, the newest first; an addition to Consul's API",
         &[param::READ, param::CHANGES],

@@ -68,6 +68,9 @@ impl WireTrouble {
     /// The condition of a service below `lictor-min-available`. Its instances are the retained ones.
     #[doc(hidden)]
     pub const BELOW_MINIMUM: &str = "below-minimum";
+    /// The condition of an instance that fails for its callers, and is not removed.
+    #[doc(hidden)]
+    pub const CALLER_REPORTS: &str = "caller-reports";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
@@ -86,6 +89,22 @@ impl WireTrouble {
             output: if detail.is_empty() { Self::DETAIL_HIDDEN } else { detail }.to_owned(),
             condition: name.clone(),
             remedy: kind.map_or("", |kind| kind.remedy()).to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// `description`: how the instance fails. `of`: how many instances its service has.
+    pub(crate) fn of_callers(node: &Arc<Node>, instance: &Arc<Service>, of: usize, description: &str) -> Self {
+        Self {
+            status: Status::Warning.as_str().to_owned(),
+            kind: Self::SERVICE.to_owned(),
+            service: instance.name.to_string(),
+            check: "Fails for callers".to_owned(),
+            output: format!("{} on {} {description}", instance.id, node.name),
+            instances: instances(&[(Arc::clone(node), Arc::clone(instance))]),
+            of,
+            condition: Self::CALLER_REPORTS.to_owned(),
+            remedy: "Repair the instance, or take it out with `lictor maint`. `lictor check votes` shows what each caller sees.".to_owned(),
             ..Self::default()
         }
     }

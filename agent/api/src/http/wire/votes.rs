@@ -5,7 +5,7 @@ use lictor_catalog::health::Target;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// A target of monitors, with their votes.
+/// A target of monitors or callers, with their votes.
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "MonitoredCheck")]
 #[serde(rename_all = "PascalCase")]
@@ -18,7 +18,7 @@ pub(crate) struct WireMonitoredCheck {
     service_name: String,
     /// As the catalog has it, or `unknown`.
     status: &'static str,
-    /// Why the status is not kept current; empty if it is.
+    /// Why the status is not kept current, or reports do not remove the instance; otherwise empty.
     problem: String,
     pub(crate) votes: Vec<WireVote>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct WireVote {
     /// Its node; empty if the token may not read that.
     pub(crate) monitor: String,
     pub(crate) zone: String,
-    /// A check's status, or `pending`, `refused` or `ignored`.
+    /// A check's status, or `pending`, `refused`, `ignored` or `unlisted`.
     pub(crate) status: &'static str,
     pub(crate) output: String,
 }

@@ -39,7 +39,7 @@ pub enum Class {
     Subscription,
     Read,
     Write,
-    /// Full syncs, handshakes, coordinates and reports. Agents repeat them by themselves.
+    /// Full syncs, handshakes, coordinates and reports. Their senders repeat them by themselves.
     Background,
 }
 

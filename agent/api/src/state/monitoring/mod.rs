@@ -1,11 +1,14 @@
-//! What monitors check and how they vote: a `Worker` at each monitor, and a `Tally` at the leader.
+//! What monitors check and how they vote: a `Worker` at each monitor, and a `Tally` at the leader, which also counts the
+//! reports of callers.
 
+mod callers;
 mod poll;
 mod tally;
 #[cfg(test)]
 mod tests;
 mod worker;
 
+pub(crate) use callers::Reporter;
 pub(crate) use poll::RECOVERY;
 pub(crate) use tally::Tally;
 pub(crate) use worker::Worker;

@@ -9,6 +9,7 @@ use lictor_catalog::{Status, Store};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// How long a monitor may be silent, and how long the last one then waits before it decides alone.
 pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
@@ -20,18 +21,21 @@ pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct ReceivedVote {
     pub(super) finding: Finding,
+    /// Of a monitor: it may test the address. Of a caller: the service lists it.
     pub(super) is_allowed: bool,
+    /// The accessor of the token that a caller's vote is charged to.
+    pub(super) token: Option<Uuid>,
     pub(super) contact: Contact,
     pub(super) ended: Instant,
     pub(super) duration: Duration,
 }
 
-/// One of the monitors of a target.
+/// One of the monitors of a target, or a node that reports on it.
 #[derive(Debug)]
 pub(super) struct Ballot {
     pub(super) monitor: Arc<str>,
     pub(super) vote: Option<ReceivedVote>,
-    /// For a test of reachability: when this monitor last reached any instance of the service, by a valid vote.
+    /// When this monitor last reached any instance of the service, by a valid vote, or this caller was served by one.
     pub(super) reached: Option<Instant>,
 }
 
@@ -45,9 +49,11 @@ impl Ballot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Status(Status),
-    /// The monitor reaches no instance of the service, so the fault may be its own.
+    /// The voter reaches no instance of the service, so the fault may be its own.
     Ignored,
     Refused,
+    /// The service does not list the caller.
+    Unlisted,
     /// There is no vote, or it has expired or needs another run.
     Pending,
 }
@@ -58,6 +64,7 @@ impl Choice {
             Self::Status(status) => status.as_str(),
             Self::Ignored => "ignored",
             Self::Refused => "refused",
+            Self::Unlisted => "unlisted",
             Self::Pending => "pending",
         }
     }
@@ -91,12 +98,18 @@ impl Poll {
         matches!(self.target.test(), Test::Connect(..))
     }
 
+    const fn is_reported(&self) -> bool {
+        matches!(self.target.test(), Test::Reports)
+    }
+
     pub(super) fn choice(&self, ballot: &Ballot, now: Instant) -> Choice {
         let Some(vote) = &ballot.vote else { return Choice::Pending };
         let (interval, timeout) = self.target.test().timing();
         match (vote.finding.status, ballot.reached) {
             (None, _) => Choice::Refused,
             _ if now.since(vote.ended) > interval.saturating_mul(3).saturating_add(timeout) => Choice::Pending,
+            _ if self.is_reported() && !vote.is_allowed => Choice::Unlisted,
+            (Some(Status::Critical), None) if self.is_reported() => Choice::Ignored,
             (Some(status), _) if status == Status::Passing || !self.is_reachability() => Choice::Status(status),
             (_, None) => Choice::Ignored,
             // It has failed twice, and has reached another instance since the first time.
@@ -109,9 +122,14 @@ impl Poll {
         }
     }
 
-    /// What more than half of the monitors that do not refuse have chosen, and their votes.
-    fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
-        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(|one| *one != Choice::Refused);
+    /// What more than half of the voters that count have chosen, and their votes.
+    pub(super) fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
+        let counts = |choice: &Choice| match choice {
+            Choice::Status(_) => true,
+            Choice::Ignored | Choice::Pending => !self.is_reported(),
+            Choice::Refused | Choice::Unlisted => false,
+        };
+        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(counts);
         let wins = |choice: &Choice| 2 * choices.clone().filter(|one| one == choice).count() > choices.clone().count();
         let choice = choices.clone().find(wins).filter(|choice| *choice != Choice::Pending)?;
         Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))

@@ -1,5 +1,7 @@
 //! The leader's list of monitors and targets. It assigns each target by rendezvous hashing, and collects the votes.
+//! Those of callers need no assignment.
 
+use super::callers::Callers;
 use super::poll::{ABSENCE_MAX, Ballot, Choice, Poll, ReceivedVote};
 use crate::acl::Permissions;
 use crate::http::wire::votes::{WireMonitoredCheck, WireVote};
@@ -18,7 +20,7 @@ use std::time::Duration;
 const MONITORS_PER_TARGET: usize = 3;
 /// How long after the first report nothing is assigned, so that the first monitor does not get all targets.
 const ASSIGNMENT_DELAY: Duration = Duration::from_millis(1500);
-const VERDICTS_MAX: usize = 256;
+pub(super) const VERDICTS_MAX: usize = 256;
 /// A response takes no further assignment above this size, in bytes.
 const ASSIGNMENTS_SIZE: usize = 256 << 10;
 
@@ -43,7 +45,8 @@ pub(crate) struct Tally {
     by_node: BTreeMap<Arc<str>, Vec<u64>>,
     /// The state that the targets are from.
     source: Option<(NodeVersions, TargetBasis)>,
-    /// Replaced when a monitor appears.
+    pub(crate) callers: Callers,
+    /// Replaced when a monitor appears, or the first caller reports.
     pub(crate) signal: Signal,
 }
 
@@ -57,6 +60,13 @@ impl Tally {
         if self.epoch != epoch {
             *self = Self { epoch, ..Self::default() };
         }
+    }
+
+    /// For a cluster without monitors.
+    pub(crate) fn forget_targets(&mut self) {
+        self.polls.clear();
+        self.by_node.clear();
+        self.source = None;
     }
 
     pub(crate) fn has_monitors(&self) -> bool {
@@ -94,7 +104,8 @@ impl Tally {
             let Some(poll) = self.polls.get_mut(&target) else { continue };
             if let Some(ballot) = poll.ballots.iter_mut().find(|ballot| ballot.monitor == *node) {
                 poll.needs_monitors |= ballot.refusal().is_some() != finding.status.is_none();
-                ballot.vote = Some(ReceivedVote { finding, is_allowed, ended: now - age, duration, contact });
+                ballot.vote =
+                    Some(ReceivedVote { finding, is_allowed, token: None, ended: now - age, duration, contact });
             }
         }
         let mut size = 0;
@@ -235,20 +246,17 @@ impl Tally {
     /// The selected targets, by node.
     pub(crate) fn list(&self, is_selected: impl Fn(&Check) -> bool, now: Instant) -> Vec<WireMonitoredCheck> {
         let polls = self.by_node.values().flatten().filter_map(|id| self.polls.get(id));
-        let shown = |poll: &Poll| {
+        let monitored = polls.map(|poll| (poll, poll.problem(now).map_or("", |(text, _)| text)));
+        let shown = |(poll, problem): (&Poll, &str)| {
             let ballot = |ballot: &Ballot| WireVote {
                 monitor: ballot.monitor.to_string(),
                 zone: self.monitors.get(&ballot.monitor).map(|monitor| monitor.zone.clone()).unwrap_or_default(),
                 status: poll.choice(ballot, now).as_str(),
                 output: ballot.vote.as_ref().map(|vote| vote.finding.text.clone()).unwrap_or_default(),
             };
-            WireMonitoredCheck::new(
-                &poll.target,
-                poll.problem(now).map_or("", |(text, _)| text),
-                poll.ballots.iter().map(ballot).collect(),
-            )
+            WireMonitoredCheck::new(&poll.target, problem, poll.ballots.iter().map(ballot).collect())
         };
-        polls.filter(|poll| is_selected(poll.target.check())).map(shown).collect()
+        monitored.chain(self.callers.polls()).filter(|(poll, _)| is_selected(poll.target.check())).map(shown).collect()
     }
 }
 

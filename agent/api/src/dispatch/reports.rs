@@ -1,0 +1,79 @@
+//! The leader's responses about the reports of callers.
+
+use super::monitors::is_live;
+use crate::acl::Caller;
+use crate::admission::accessor;
+use crate::call::{Call, Reply};
+use crate::forward::RequestContext;
+use crate::host::{Attempt, Host};
+use crate::http::acl::{FILTERED, denied};
+use crate::http::route::Permission;
+use crate::http::wire::WireTrouble;
+use crate::http::{self, reports};
+use crate::state::monitoring::{Reporter, Tally};
+use crate::state::signal::Signal;
+use crate::wan::ORIGIN;
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::model::folded;
+use lictor_catalog::{Authorizer as _, Check, Store};
+use lictor_core::unserved::Unserved;
+use std::collections::{BTreeMap, BTreeSet};
+
+const LISTED_MAX: usize = 200;
+
+pub(super) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) -> Attempt<Reply> {
+    let view = host.view();
+    let Some(state) = host.state().filter(|_| view.leading) else { return Attempt::Unserved(Unserved::NoLeader) };
+    let tally = || {
+        let mut tally = state.monitoring().tally();
+        tally.set_epoch(view.epoch);
+        tally
+    };
+    if request.route.only_reads() {
+        return Attempt::Done(list(host, &view.store, &tally(), request.call, caller));
+    }
+    let record = || {
+        let report = reports::parse(request.call)?;
+        let permitted = caller.may.ask(Access::Read, Resource::Service, &report.service);
+        permitted.map_err(|right| denied(caller, &right, Permission::Filtered))?;
+        let node = request.call.agent.as_ref().map_or_else(|| host.facts().node_name.folded(), |agent| agent.folded());
+        if request.call.params.has(ORIGIN) {
+            return Err(Reply::text(400, "A report must come from an agent in the datacenter of its service"));
+        }
+        if !is_live(&host.local(), &node) {
+            return Err(Reply::text(500, "The leader does not list this agent as alive, so its report is not counted"));
+        }
+        let reporter = Reporter { node, token: accessor(&caller.who), permissions: &caller.may };
+        let mut tally = tally();
+        if tally.callers.is_empty() {
+            tally.signal = Signal::default();
+        }
+        let result = tally.callers.receive(&view.store, &reporter, &report, host.now());
+        result.map_err(|error| Reply::text(429, error.to_string()))
+    };
+    Attempt::Done(record().err().unwrap_or_else(|| Reply::empty(200)))
+}
+
+fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
+    let permissions = Noting::new(&caller.may);
+    let selected: Option<BTreeSet<_>> =
+        call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
+    let mut sizes = BTreeMap::new();
+    let trouble = |(check, description): (&Check, String)| {
+        let instance = store.service(&check.node, &check.service_id)?;
+        let name = instance.name.folded();
+        let is_shown = selected.as_ref().is_none_or(|names| names.contains(&name))
+            && permissions.service_read(&instance.name)
+            && permissions.node_read(&instance.node);
+        let node = store.node(&instance.node).filter(|_| is_shown)?;
+        let peers = || store.endpoints_of(&name).filter(|peer| folded(&peer.name) == *name);
+        let size = *sizes
+            .entry(name.clone())
+            .or_insert_with(|| peers().filter(|peer| caller.may.node_read(&peer.node)).count());
+        Some(WireTrouble::of_callers(node, instance, size, &description))
+    };
+    let mut troubles = Vec::from_iter(tally.callers.failures().filter_map(trouble).take(LISTED_MAX));
+    troubles.sort_by(|one, other| (&one.service, &one.instances).cmp(&(&other.service, &other.instances)));
+    let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}

@@ -1,0 +1,51 @@
+//! `/v1/health/reports`: what callers see of the instances of a service. An addition to Consul's API.
+
+use super::{Context, decode_error, options, parse_body};
+use crate::call::{Call, Composite, Plan, Reply};
+use lictor_base::json::Object;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub const PATH: &str = "/v1/health/reports";
+const INSTANCES_MAX: usize = 1000;
+
+/// A caller's recent results with the instances of one service.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct CallerReport {
+    pub(crate) service: String,
+    /// The failing instances, and those that have served the caller since these began to fail.
+    pub(crate) instances: Vec<InstanceResults>,
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct InstanceResults {
+    /// As the catalog has it: that of the instance, or else of its node.
+    pub(crate) address: String,
+    pub(crate) port: u16,
+    pub(crate) successes: u32,
+    pub(crate) failures: u32,
+    /// How the last request has failed.
+    pub(crate) reason: String,
+}
+
+/// Only the leader has the reports.
+pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Reports)) } else { Plan::Leader })
+}
+
+pub(crate) fn parse(call: &Call) -> Result<CallerReport, Reply> {
+    let report: CallerReport = Object::decode(&parse_body::<CallerReport>(call)?).map_err(decode_error)?;
+    let problem = if report.service.is_empty() {
+        "Missing service name".to_owned()
+    } else if report.instances.len() > INSTANCES_MAX {
+        format!("A report has at most {INSTANCES_MAX} instances: leave out some that do not fail")
+    } else if report.instances.iter().any(|instance| instance.address.is_empty()) {
+        "Each instance needs its Address".to_owned()
+    } else {
+        return Ok(report);
+    };
+    Err(Reply::text(400, problem))
+}

@@ -1,0 +1,303 @@
+//! Turns the reports of callers into votes, and decides for how long these remove an instance.
+
+use super::poll::{Ballot, Choice, Poll, ReceivedVote};
+use super::tally::VERDICTS_MAX;
+use crate::acl::Permissions;
+use crate::http::reports::{CallerReport, InstanceResults};
+use crate::rpc::monitor::Finding;
+use lictor_base::time::Instant;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::command::LIVENESS_LEVEL;
+use lictor_catalog::health::{Contact, Decision, Target, Test, Verdict};
+use lictor_catalog::mesh::or;
+use lictor_catalog::{Authorizer as _, Check, Service, Status, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+const VOTERS_MIN: usize = 2;
+const FIRST_REMOVAL: Duration = Duration::from_secs(30);
+const LONGEST_REMOVAL: Duration = Duration::from_secs(300);
+/// A caller succeeds where at most one of so many of its requests fails.
+const REQUESTS_PER_FAILURE: u64 = 20;
+const VOTES_MAX: usize = 100_000;
+/// In bytes.
+const REASON_MAX: usize = 200;
+
+/// The sender of a report.
+pub(crate) struct Reporter<'a> {
+    /// Folded.
+    pub(crate) node: Arc<str>,
+    pub(crate) token: Option<Uuid>,
+    pub(crate) permissions: &'a Permissions,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the leader has no room for more reports, and this token has the most: report later")]
+pub(crate) struct TooManyVotes;
+
+#[derive(Debug, Default)]
+pub(crate) struct Callers {
+    /// By target.
+    instances: BTreeMap<u64, ReportedInstance>,
+    /// The number of votes of each token.
+    charges: BTreeMap<Option<Uuid>, usize>,
+    /// When this leader began to count, and when it last searched the catalog for verdicts.
+    started: Option<Instant>,
+    searched: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct ReportedInstance {
+    /// Its ballots are sorted by node.
+    poll: Poll,
+    /// The end and the length of its last removal.
+    removal: Option<(Instant, Duration)>,
+    is_removed: bool,
+    /// Why it is not removed.
+    obstacle: &'static str,
+}
+
+impl InstanceResults {
+    const fn has_failed(&self) -> bool {
+        self.failures > self.successes
+    }
+
+    fn requests(&self) -> u64 {
+        u64::from(self.successes) + u64::from(self.failures)
+    }
+
+    fn finding(&self) -> Finding {
+        let reason = &self.reason[..self.reason.floor_char_boundary(REASON_MAX)];
+        let count = format!("{} of {} requests failed", self.failures, self.requests());
+        Finding {
+            status: Some(if self.has_failed() { Status::Critical } else { Status::Passing }),
+            text: if self.failures == 0 || reason.is_empty() { count } else { format!("{reason} ({count})") },
+        }
+    }
+}
+
+/// Whether the caller's own network and requests work. The better half of the other instances decides: the best alone
+/// may have been lucky, and the worst may be failing too.
+fn is_served(results: &[&InstanceResults]) -> bool {
+    let mut others = Vec::from_iter(results.iter().filter(|one| !one.has_failed()));
+    others.sort_by_key(|one| u64::from(one.failures) * 1000 / one.requests());
+    others.truncate(others.len().div_ceil(2));
+    let failures: u64 = others.iter().map(|one| u64::from(one.failures)).sum();
+    !others.is_empty() && failures * REQUESTS_PER_FAILURE <= others.iter().map(|one| one.requests()).sum()
+}
+
+impl Callers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    /// Results for an address that no instance has are ignored.
+    pub(crate) fn receive(
+        &mut self,
+        store: &Store,
+        reporter: &Reporter<'_>,
+        report: &CallerReport,
+        now: Instant,
+    ) -> Result<(), TooManyVotes> {
+        let by_address: BTreeMap<_, _> = report
+            .instances
+            .iter()
+            .filter(|one| one.requests() > 0)
+            .map(|one| ((one.address.trim_matches(['[', ']']), one.port), one))
+            .collect();
+        let results_of = |instance: &Service| {
+            let host = or(&instance.address, &store.node(&instance.node)?.address).trim_matches(['[', ']']);
+            let ports = instance.extension.ports.iter().map(|port| port.port);
+            [instance.port].into_iter().chain(ports).find_map(|port| by_address.get(&(host, port)).copied())
+        };
+        let (instances, results): (Vec<_>, Vec<_>) =
+            store.endpoints_of(&report.service).filter_map(|instance| Some((instance, results_of(instance)?))).unzip();
+        self.make_room(reporter.token)?;
+        let reached = is_served(&results).then_some(now);
+        for (instance, results) in instances.into_iter().zip(results) {
+            let Some(target) = store.caller_target(instance) else { continue };
+            let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
+            let vote = ReceivedVote {
+                finding: results.finding(),
+                is_allowed: store.reporters_of(instance).any(is_listed),
+                token: reporter.token,
+                contact: Contact::Unknown,
+                ended: now,
+                duration: Duration::ZERO,
+            };
+            let ballot = Ballot { monitor: Arc::clone(&reporter.node), vote: Some(vote), reached };
+            if self.instance(target, store, now).cast(ballot) {
+                *self.charges.entry(reporter.token).or_default() += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn instance(&mut self, target: Target, store: &Store, now: Instant) -> &mut ReportedInstance {
+        self.instances.entry(target.id()).or_insert_with(|| ReportedInstance {
+            poll: Poll::new(target, store, now),
+            removal: None,
+            is_removed: false,
+            obstacle: "",
+        })
+    }
+
+    /// At the limit, the token with the most votes loses them, or must wait.
+    fn make_room(&mut self, token: Option<Uuid>) -> Result<(), TooManyVotes> {
+        let is_full = self.charges.values().sum::<usize>() >= VOTES_MAX;
+        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count).filter(|_| is_full) else {
+            return Ok(());
+        };
+        if largest == token {
+            return Err(TooManyVotes);
+        }
+        self.charges.remove(&largest);
+        for instance in self.instances.values_mut() {
+            instance.poll.ballots.retain(|ballot| ballot.vote.as_ref().is_some_and(|vote| vote.token != largest));
+        }
+        Ok(())
+    }
+
+    /// Drops what has expired, and returns the next verdicts: at most one for each service, since they affect each other.
+    pub(crate) fn decide(&mut self, store: &Store, now: Instant) -> Vec<Verdict> {
+        let (interval, _) = Test::Reports.timing();
+        // An earlier leader or a restore may have left verdicts.
+        if self.searched.is_none_or(|searched| now.since(searched) >= interval) {
+            self.searched = Some(now);
+            for target in store.removed_by_callers().filter_map(|instance| store.caller_target(instance)) {
+                let reported = self.instance(target.clone(), store, now);
+                reported.poll.target = target;
+            }
+        }
+        self.instances.retain(|_, instance| instance.refresh(store, now));
+        self.charges.clear();
+        for vote in self.instances.values().flat_map(|instance| &instance.poll.ballots).flat_map(|ballot| &ballot.vote)
+        {
+            *self.charges.entry(vote.token).or_default() += 1;
+        }
+        // The first reports that reach a new leader may be a minority.
+        let is_ready = now.since(*self.started.get_or_insert(now)) >= interval;
+        let mut removals_left = BTreeMap::new();
+        let mut decided = BTreeSet::new();
+        let mut verdicts = Vec::new();
+        for reported in self.instances.values_mut().filter(|instance| instance.is_suspected()) {
+            let check = reported.poll.target.check();
+            let Some(instance) = store.service(&check.node, &check.service_id) else { continue };
+            let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
+            let Some(decision) = reported.decide(store, instance, left, now) else { continue };
+            if (is_ready || decision == Decision::Unknown) && decided.insert(instance.name.folded()) {
+                verdicts.push(reported.poll.target.verdict(decision));
+            }
+        }
+        verdicts.truncate(VERDICTS_MAX);
+        verdicts
+    }
+
+    /// The polls with a failure or a verdict, and why that instance is not removed.
+    pub(super) fn polls(&self) -> impl Iterator<Item = (&Poll, &str)> {
+        self.instances.values().filter(|instance| instance.is_suspected()).map(|one| (&one.poll, one.obstacle))
+    }
+
+    /// The instances that fail for a caller and are not removed, each with a description.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = (&Check, String)> {
+        self.instances.values().filter(|one| one.is_suspected() && one.poll.target.status().is_none()).map(|one| {
+            let votes = one.poll.ballots.iter().flat_map(|ballot| &ballot.vote);
+            let description = describe(votes.clone().filter(|vote| is_failure(vote)), votes.count());
+            let text = if one.obstacle.is_empty() {
+                description
+            } else {
+                format!("{description}; it stays, as {}", one.obstacle)
+            };
+            (one.poll.target.check(), text)
+        })
+    }
+}
+
+fn is_failure(vote: &ReceivedVote) -> bool {
+    vote.finding.status == Some(Status::Critical)
+}
+
+fn describe<'a>(failures: impl Iterator<Item = &'a ReceivedVote> + Clone, voters: usize) -> String {
+    let example = failures.clone().max_by_key(|vote| vote.is_allowed).map_or("", |vote| &vote.finding.text);
+    format!("fails for {} of {voters} reporting nodes: {example}", failures.count())
+}
+
+impl ReportedInstance {
+    /// Each node has one vote, which a listed token keeps against others. Returns whether the node is new.
+    fn cast(&mut self, ballot: Ballot) -> bool {
+        let is_listed = |ballot: &Ballot| ballot.vote.as_ref().is_some_and(|vote| vote.is_allowed);
+        let ballots = &mut self.poll.ballots;
+        let position = ballots.binary_search_by(|other| other.monitor.cmp(&ballot.monitor));
+        match position {
+            Ok(position) if is_listed(&ballots[position]) && !is_listed(&ballot) => {}
+            Ok(position) => ballots[position] = ballot,
+            Err(position) => ballots.insert(position, ballot),
+        }
+        position.is_err()
+    }
+
+    fn is_suspected(&self) -> bool {
+        self.is_removed
+            || self.poll.target.status().is_some()
+            || self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(is_failure)
+    }
+
+    /// Follows the catalog, and returns whether anything is left to remember.
+    fn refresh(&mut self, store: &Store, now: Instant) -> bool {
+        if self.is_suspected() {
+            let check = self.poll.target.check();
+            let target = store.service(&check.node, &check.service_id).and_then(|one| store.caller_target(one));
+            let Some(target) = target.filter(|target| target.id() == self.poll.target.id()) else { return false };
+            self.poll.target = target;
+        }
+        let recent = self.removal.filter(|(end, _)| now.since(*end) < LONGEST_REMOVAL);
+        let mut ballots = std::mem::take(&mut self.poll.ballots);
+        let is_removed = self.poll.target.status().is_some();
+        match (std::mem::replace(&mut self.is_removed, is_removed), is_removed) {
+            (false, true) => {
+                let length = recent.map_or(FIRST_REMOVAL, |(_, length)| (length * 2).min(LONGEST_REMOVAL));
+                self.removal = Some((now + length, length));
+            }
+            // Another removal needs new evidence.
+            (true, false) => ballots.clear(),
+            (true, true) | (false, false) => {}
+        }
+        ballots.retain(|ballot| self.poll.choice(ballot, now) != Choice::Pending);
+        self.poll.ballots = ballots;
+        is_removed || recent.is_some() || !self.poll.ballots.is_empty()
+    }
+
+    fn decide(
+        &mut self,
+        store: &Store,
+        instance: &Service,
+        removals_left: impl FnOnce() -> isize,
+        now: Instant,
+    ) -> Option<Decision> {
+        self.obstacle = "";
+        if self.is_removed {
+            let is_over = self.removal.is_none_or(|(end, _)| now >= end) || removals_left() < 0;
+            return is_over.then_some(Decision::Unknown);
+        }
+        let ballots = &self.poll.ballots;
+        let failures =
+            || ballots.iter().filter(|ballot| self.poll.choice(ballot, now) == Choice::Status(Status::Critical));
+        let majority = (failures().count() >= VOTERS_MIN).then(|| self.poll.majority(now)).flatten();
+        let obstacle = match majority {
+            _ if store.reporters_of(instance).next().is_none() => "the service has no lictor-reporters",
+            _ if store.feature_level() < LIVENESS_LEVEL => "the upgrade of the servers has not finished",
+            Some((Choice::Status(Status::Critical), _)) if removals_left() <= 0 => {
+                "the service would lose more than a third, or fall below its minimum"
+            }
+            Some((Choice::Status(Status::Critical), votes)) if store.is_removable(instance) => {
+                return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, ballots.len()))));
+            }
+            Some((Choice::Status(Status::Critical), _)) => "another check is critical already",
+            _ => "a removal needs a majority of at least two listed nodes that succeed at other instances",
+        };
+        self.obstacle = obstacle;
+        None
+    }
+}

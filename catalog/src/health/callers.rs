@@ -1,0 +1,75 @@
+//! Which instances callers report on, and how many of them their reports may remove.
+
+use super::{CALLERS, Subject, Target};
+use crate::command::LIVENESS_LEVEL;
+use crate::mesh::{Kind, Proxy};
+use crate::model::{Service, ServiceKind, Status, folded};
+use crate::store::{NodeRange, Store};
+use std::sync::Arc;
+
+/// Reports remove at most one of so many instances.
+const INSTANCES_PER_REMOVAL: usize = 3;
+
+/// The service that callers ask for. That of a proxy is its destination.
+fn called_service(instance: &Service) -> Arc<str> {
+    Proxy::destination_of(instance).map_or_else(|| instance.name.folded(), |name| folded(&name).into())
+}
+
+#[doc(hidden)]
+impl Store {
+    /// The instances of a service, and its proxies.
+    pub fn endpoints_of(&self, service: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        let name = folded(service);
+        let proxies = self.services.in_mesh(&name).filter(|instance| instance.kind == ServiceKind::ConnectProxy);
+        self.services.of_name(&name).chain(proxies)
+    }
+
+    pub fn caller_target(&self, instance: &Service) -> Option<Target> {
+        self.target(&instance.node, Subject::Callers(instance.id.clone()))
+    }
+
+    /// The instances that reports have removed.
+    pub fn removed_by_callers(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let critical = self.checks.with_status(Some(Status::Critical), NodeRange::ALL);
+        critical
+            .filter(|check| check.is_derived(CALLERS))
+            .filter_map(|check| self.service(&check.node, &check.service_id))
+    }
+
+    /// The services whose reports may remove this instance.
+    pub fn reporters_of(&self, instance: &Service) -> impl Iterator<Item = &str> + use<'_> {
+        let defaults = self.config_entries().get(Kind::ServiceDefaults, &called_service(instance));
+        defaults.into_iter().flat_map(|row| row.entry.reporters()).filter(|name| !name.is_empty())
+    }
+
+    /// How many more of this instance's peers reports may remove; negative if they have removed too many. A third of
+    /// those outside maintenance may go, as long as the minimum and at least one instance still pass.
+    pub fn removals_left(&self, instance: &Service) -> isize {
+        if self.feature_level() < LIVENESS_LEVEL || self.reporters_of(instance).next().is_none() {
+            return -1;
+        }
+        let service = called_service(instance);
+        let is_proxy = |one: &Service| one.kind == ServiceKind::ConnectProxy;
+        let mut active = 0;
+        let mut passing = 0;
+        let mut removed = 0;
+        for peer in self.endpoints_of(&service).filter(|peer| is_proxy(peer) == is_proxy(instance)) {
+            let failing = Vec::from_iter(self.checks_affecting(peer).filter(|check| check.status != Status::Passing));
+            let mut critical = failing.iter().filter(|check| check.status == Status::Critical);
+            active += usize::from(!failing.iter().any(|check| check.id.is_maintenance()));
+            passing += usize::from(failing.is_empty());
+            // One that another check removes too does not count.
+            removed += usize::from(
+                critical.next().is_some_and(|check| check.is_derived(CALLERS)) && critical.next().is_none(),
+            );
+        }
+        let minimum = self.retention.settings.get(&service).map_or(0, |settings| settings.minimum(active)).max(1);
+        let difference = |allowed: usize, used: usize| allowed.cast_signed() - used.cast_signed();
+        difference(active / INSTANCES_PER_REMOVAL, removed).min(difference(passing, minimum))
+    }
+
+    /// Whether reports may remove this instance now.
+    pub fn is_removable(&self, instance: &Service) -> bool {
+        self.status_of(instance) != Status::Critical && self.removals_left(instance) > 0
+    }
+}
