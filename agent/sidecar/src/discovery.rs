@@ -102,8 +102,7 @@ async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(
 }
 
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
-    let dotted = upstream.spec.dotted().filter(|_| upstream.is_dotted.load(Relaxed));
-    let spec = dotted.as_ref().unwrap_or(&upstream.spec);
+    let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
     let request = catalog().only_changes(query("/v1/health/service/", spec, index));
     let response = agent.send(request).await?.success()?;

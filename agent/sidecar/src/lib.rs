@@ -21,6 +21,7 @@ mod os;
 mod program;
 mod proxy;
 mod registration;
+mod reports;
 mod settings;
 mod startup;
 mod supervisor;
@@ -33,7 +34,7 @@ pub use mesh::malformed;
 pub use options::{Options, Timer, TimerError};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 use lictor_mesh::Agent;
 use lictor_runtime::os::open_files::OpenFiles;
 use mesh::Mesh;
@@ -117,7 +118,8 @@ impl Sidecar {
         };
         let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::watch(agent, upstream)));
         let discovery = async {
-            join(watches, discovery::apply_zone(agent, settings, &self.proxy)).await;
+            let reports = reports::send(agent, &self.proxy.registry, settings.mesh.is_some());
+            join3(watches, discovery::apply_zone(agent, settings, &self.proxy), reports).await;
             std::future::pending().await
         };
         let (code, ()) = tokio::select! {

@@ -30,7 +30,7 @@ impl Counters {
     pub(crate) fn record(&mut self, outcome: Outcome, latency: Option<Duration>, ejected: bool) {
         self.ejections += u64::from(ejected);
         match (outcome, latency) {
-            (Outcome::Failure, _) => self.failures += 1,
+            (Outcome::Failure(_), _) => self.failures += 1,
             (Outcome::Abandoned(_), _) | (_, None) => {}
             (_, Some(latency)) => {
                 let seconds = latency.as_secs_f64();

@@ -1,6 +1,6 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
-use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
+use crate::balancer::{Address, Balancer, Fault, MemberId, Outcome, Results, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
@@ -13,7 +13,7 @@ use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
 use lictor_runtime::telemetry::log::ACCESS_TARGET;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -250,6 +250,25 @@ impl Upstream {
         self.state().balancer.values().cloned().collect()
     }
 
+    /// Whether it is reached by mutual TLS.
+    pub(crate) fn is_in_mesh(&self) -> bool {
+        self.connector.tls.is_some()
+    }
+
+    /// See [`Balancer::results`].
+    pub(crate) fn results(&self) -> Vec<(Address, Results)> {
+        self.state().balancer.results(clock::now())
+    }
+
+    pub(crate) fn age_results(&self) {
+        self.state().balancer.age_results();
+    }
+
+    /// The service that its instances belong to at present.
+    pub(crate) fn current_spec(&self) -> UpstreamSpec {
+        self.spec.dotted().filter(|_| self.is_dotted.load(Relaxed)).unwrap_or_else(|| self.spec.clone())
+    }
+
     pub(crate) fn report(&self) -> Report {
         let state = self.state();
         Report {
@@ -297,8 +316,8 @@ impl Lease {
         self.upload.as_ref().map(|upload| *upload.borrow())
     }
 
-    pub(crate) fn failed(&mut self) {
-        self.report(|_| Outcome::Failure);
+    pub(crate) fn failed(&mut self, fault: Fault) {
+        self.report(|_| Outcome::Failure(fault));
     }
 
     /// The attempt says nothing about the instance.
@@ -319,7 +338,7 @@ impl Lease {
             Outcome::Started(_) => Progress::Streaming,
             Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => Progress::Ended("ok"),
             Outcome::Error => Progress::Ended("error"),
-            Outcome::Failure => Progress::Ended("failed"),
+            Outcome::Failure(_) => Progress::Ended("failed"),
             Outcome::Abandoned(_) | Outcome::Stalled(_) if self.awaited() == Some(UploadWait::Client) => {
                 return self.discard();
             }

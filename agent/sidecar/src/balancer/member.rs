@@ -1,6 +1,6 @@
 //! What the balancer has observed of one instance.
 
-use super::{Instance, MemberId, OUTCOME_LIFETIME, Outcome};
+use super::{Fault, Instance, MemberId, OUTCOME_LIFETIME, Outcome, Results};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -42,6 +42,9 @@ pub(super) struct Member<T> {
     latency_expired: bool,
     failures: u32,
     failed_at: Instant,
+    /// When its failures last reached the limit.
+    outlier_at: Instant,
+    pub(super) results: Results,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
     /// The end and the length of the last ejection.
@@ -49,7 +52,7 @@ pub(super) struct Member<T> {
 }
 
 impl<T> Member<T> {
-    pub(super) const fn new(id: MemberId, instance: Instance, added_at: Option<Instant>, value: T) -> Self {
+    pub(super) fn new(id: MemberId, instance: Instance, added_at: Option<Instant>, value: T) -> Self {
         Self {
             id,
             instance,
@@ -62,6 +65,8 @@ impl<T> Member<T> {
             latency_expired: false,
             failures: 0,
             failed_at: Instant(0),
+            outlier_at: Instant(0),
+            results: Results::default(),
             error_rate: 0.0,
             ejection: None,
         }
@@ -87,13 +92,13 @@ impl<T> Member<T> {
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
         if !matches!(outcome, Outcome::Started(_) | Outcome::Abandoned(_)) {
             let sample = match outcome {
-                Outcome::Error | Outcome::Failure => 1.0,
+                Outcome::Error | Outcome::Failure(_) => 1.0,
                 Outcome::Inconclusive => 0.5,
                 _ => 0.0,
             };
             self.error_rate += ERROR_SMOOTHING * (sample - self.error_rate);
         }
-        if !matches!(outcome, Outcome::Started(_) | Outcome::Failure | Outcome::Abandoned(_)) {
+        if !matches!(outcome, Outcome::Started(_) | Outcome::Failure(_) | Outcome::Abandoned(_)) {
             self.responded_at = now;
         }
         match outcome {
@@ -111,10 +116,13 @@ impl<T> Member<T> {
                 self.add_sample(latency);
             }
             // Requests from before an ejection must not prolong it.
-            Outcome::Failure if self.is_ejected(now) => {}
-            Outcome::Failure => {
+            Outcome::Failure(_) if self.is_ejected(now) => {}
+            Outcome::Failure(_) => {
                 self.failures = self.failures.saturating_add(1);
                 self.failed_at = now;
+                if self.failures == FAILURE_LIMIT {
+                    self.outlier_at = now;
+                }
             }
             Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
             Outcome::Abandoned(_) | Outcome::Stalled(_) => {}
@@ -127,7 +135,7 @@ impl<T> Member<T> {
         let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
         let failures = if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT };
         for _ in 0..failures {
-            self.observe(now, Outcome::Failure);
+            self.observe(now, Outcome::Failure(Fault::Timeout));
         }
     }
 
@@ -146,6 +154,12 @@ impl<T> Member<T> {
 
     pub(super) fn is_ejected(&self, now: Instant) -> bool {
         self.ejection.is_some_and(|(end, _)| now < end)
+    }
+
+    /// Since when it is ejected, or would be if the limit of ejections allowed that.
+    pub(super) fn failing_since(&self, now: Instant) -> Option<Instant> {
+        let is_failing = self.is_ejected(now) || (self.is_outlier() && now.since(self.failed_at) < FIRST_EJECTION);
+        is_failing.then_some(self.outlier_at)
     }
 
     /// An ejection that soon follows another takes twice as long.

@@ -7,11 +7,13 @@
 mod budget;
 mod instance;
 mod member;
+mod results;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use budget::RetryBudget;
 pub(crate) use instance::{Address, Instance};
+pub(crate) use results::{Fault, Results};
 
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -50,7 +52,7 @@ pub(crate) enum Outcome {
     /// The instance works, but has not served the request, as with 429. This ejects nothing.
     Error,
     /// Has no latency: an instance that fails quickly must not attract traffic.
-    Failure,
+    Failure(Fault),
     /// The client gave up after this time, which is a lower bound of the latency.
     Abandoned(Duration),
     /// The client gave up within a stream. This counts only for upstreams whose exchanges usually complete, unlike
@@ -171,14 +173,17 @@ impl<T> Balancer<T> {
             (Outcome::Abandoned(waited), usual)
                 if waited >= usual.map_or(HANG_MIN * HANG_FACTOR, |usual| HANG_MIN.max(usual * HANG_FACTOR)) =>
             {
-                self.members[position].observe_hang(now)
+                outcome = Outcome::Failure(Fault::Timeout);
+                self.members[position].observe_hang(now);
             }
             // Slower than usual, but too short for a hang: one failure.
             (Outcome::Abandoned(waited), Some(usual)) if waited >= HANG_MIN.max(usual) => {
-                self.members[position].observe(now, Outcome::Failure)
+                outcome = Outcome::Failure(Fault::Timeout);
+                self.members[position].observe(now, outcome);
             }
             _ => {}
         }
+        self.members[position].results.count(now, outcome);
         let eject = self.members[position].is_outlier() && self.ejected(now) < self.ejection_limit();
         if eject {
             self.members[position].eject(now);
@@ -199,6 +204,33 @@ impl<T> Balancer<T> {
 
     pub(crate) fn ejected(&self, now: Instant) -> usize {
         self.members.iter().filter(|member| member.is_ejected(now)).count()
+    }
+
+    /// The failing instances, and then those that have served since the last of them began to fail. Earlier successes
+    /// would not show that the fault is theirs. Empty while none fails.
+    pub(crate) fn results(&self, now: Instant) -> Vec<(Address, Results)> {
+        let Some(since) = self.members.iter().filter_map(|member| member.failing_since(now)).max() else {
+            return Vec::new();
+        };
+        let entry = |member: &Member<T>| {
+            let Results { successes, failures, succeeded_at, .. } = member.results;
+            let results = match member.failing_since(now) {
+                Some(_) => Results { successes: 0, failures: failures.max(1), ..member.results },
+                None if succeeded_at > since => Results { successes: successes.max(1), ..member.results },
+                None => return None,
+            };
+            Some((member.instance.address.clone(), results))
+        };
+        let mut all = Vec::from_iter(self.members.iter().filter_map(entry));
+        all.sort_by_key(|(_, results)| results.successes > 0);
+        all
+    }
+
+    /// Makes earlier results count half.
+    pub(crate) fn age_results(&mut self) {
+        for member in &mut self.members {
+            member.results.halve();
+        }
     }
 
     const fn ejection_limit(&self) -> usize {

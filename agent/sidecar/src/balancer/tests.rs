@@ -40,7 +40,7 @@ impl Simulation {
             while let Some(&Reverse((end, id, latency))) = pending.peek().filter(|Reverse((end, ..))| *end <= self.now)
             {
                 pending.pop();
-                self.balancer.report(end, id, latency.map_or(Outcome::Failure, Outcome::Success));
+                self.balancer.report(end, id, latency.map_or(Outcome::Failure(Fault::Broken), Outcome::Success));
                 self.balancer.release(id);
             }
             if sent < rate * seconds {
@@ -174,7 +174,7 @@ fn an_outcome_of_a_removed_instance_does_not_reach_its_successor() {
     assert!(simulation.balancer.pick(simulation.now, &[]).is_none());
     simulation.update([instance(0), instance(0), instance(1)]);
     assert_eq!(simulation.balancer.values().len(), 2, "an address is listed once");
-    assert!((0..10).all(|_| !simulation.balancer.report(simulation.now, old, Outcome::Failure)));
+    assert!((0..10).all(|_| !simulation.balancer.report(simulation.now, old, Outcome::Failure(Fault::Broken))));
     simulation.balancer.release(old);
 }
 
@@ -219,12 +219,33 @@ fn quick_errors_earn_no_traffic_and_hangs_eject() {
 fn endless_streams_and_past_outages_eject_nothing() {
     let Simulation { mut balancer, mut now, .. } = Simulation::new(1, (0..2).map(instance));
     // Both fail, and only one can be ejected.
-    (0..20).for_each(|number| _ = balancer.report(now, MemberId(number % 2), Outcome::Failure));
-    for (outcome, pause) in [(Outcome::Stalled(SECOND), 10 * SECOND), (Outcome::Failure, 2 * OUTCOME_LIFETIME)] {
+    (0..20).for_each(|number| _ = balancer.report(now, MemberId(number % 2), Outcome::Failure(Fault::Broken)));
+    for (outcome, pause) in
+        [(Outcome::Stalled(SECOND), 10 * SECOND), (Outcome::Failure(Fault::Broken), 2 * OUTCOME_LIFETIME)]
+    {
         for _ in 0..10 {
             now = now + pause;
             assert!(!balancer.report(now, MemberId(1), Outcome::Started(MS)));
             assert!(!balancer.report(now, MemberId(1), outcome));
         }
+    }
+}
+
+#[test]
+fn results_name_the_failing_instances_and_only_later_successes() {
+    let summary = |simulation: &Simulation| {
+        let results = simulation.balancer.results(simulation.now);
+        Vec::from_iter(results.iter().map(|(address, results)| (address.port, results.successes > 0)))
+    };
+    for seed in SEEDS {
+        let mut simulation = Simulation::new(seed, (0..3).map(instance));
+        simulation.run(100, 5, |_| Some(MS));
+        assert_eq!(summary(&simulation), []);
+        simulation.run(100, 3, |port| (port != 1).then_some(MS));
+        assert_eq!(summary(&simulation), [(1, false), (0, true), (2, true)]);
+        simulation.run(100, 1, |_| None);
+        assert_eq!(summary(&simulation), [(0, false), (1, false), (2, false)]);
+        simulation.run(100, 30, |_| Some(MS));
+        assert_eq!(summary(&simulation), []);
     }
 }

@@ -6,7 +6,7 @@ use super::endpoint::Sender;
 use super::headers;
 use super::idle::IdleTimer;
 use super::relay::relay;
-use crate::balancer::Outcome;
+use crate::balancer::{Fault, Outcome};
 use crate::upstream::Lease;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
@@ -112,7 +112,7 @@ pub(super) struct Exchange {
 
 fn grpc_error(headers: &HeaderMap) -> Option<Outcome> {
     let status = headers.get("grpc-status").filter(|status| *status != "0")?;
-    Some(if status == headers::GRPC_UNAVAILABLE { Outcome::Failure } else { Outcome::Error })
+    Some(if status == headers::GRPC_UNAVAILABLE { Outcome::Failure(Fault::Unavailable) } else { Outcome::Error })
 }
 
 impl Exchange {
@@ -127,7 +127,7 @@ impl Exchange {
         let (mut head, mut body) = response.into_parts();
         let error = match head.status.as_u16() {
             400..500 | 501 => Some(Outcome::Error),
-            500.. => Some(Outcome::Failure),
+            status @ 500.. => Some(Outcome::Failure(Fault::Status(status))),
             _ => grpc_error(body.trailers().unwrap_or(&head.headers)),
         };
         if let Some(access) = &mut lease.access {
@@ -184,7 +184,7 @@ impl Reader for Exchange {
         };
         // hyper passes the reset of a single stream on with its reason.
         let is_reset = error.source().and_then(|cause| cause.source()?.downcast_ref()).is_some_and(h2::Error::is_reset);
-        self.lease.report(|_| if is_reset { Outcome::Error } else { Outcome::Failure });
+        self.lease.report(|_| if is_reset { Outcome::Error } else { Outcome::Failure(Fault::Broken) });
         if is_reset || !self.is_grpc {
             return Poll::Ready(Some(Err(error)));
         }

@@ -7,7 +7,7 @@ use super::exchange::{Exchange, Upload, UploadWait};
 use super::idle::IdleTimer;
 use super::router::{ForwardingPolicy, Plan, Rejection, Router};
 use super::{headers, text};
-use crate::balancer::{Address, Outcome};
+use crate::balancer::{Address, Fault, Outcome};
 use crate::failover::Fallbacks;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstanceError, Upstream};
 use http::{Method, Request, Response, StatusCode, Version, header};
@@ -291,7 +291,7 @@ async fn attempt(
         None => match Box::pin(lease.endpoint.open(request.version())).await {
             Ok(sender) => sender,
             Err(error) => {
-                lease.failed();
+                lease.failed(Fault::Connect);
                 return Attempt { result: Err(error.into()), unsent: Some(request), reused };
             }
         },
@@ -314,7 +314,7 @@ async fn attempt(
             let result = match Body::receive(Source { incoming: body, version: head.version }).await {
                 Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
                 Err(source) => {
-                    lease.failed();
+                    lease.failed(Fault::Broken);
                     Err(ForwardError::Broken { address: lease.endpoint.address.clone(), source })
                 }
             };
@@ -325,7 +325,7 @@ async fn attempt(
             (error.into_error(), unsent)
         }
         Err(failure) => {
-            lease.failed();
+            lease.failed(Fault::Timeout);
             return Attempt { result: Err(failure), unsent: None, reused };
         }
     };
@@ -337,7 +337,7 @@ async fn attempt(
         // Neither a client's broken upload nor the orderly end of a connection is the instance's fault.
         lease.discard();
     } else {
-        lease.failed();
+        lease.failed(Fault::Broken);
     }
     let failure = if is_refused {
         ForwardError::Refused(address)

@@ -4,7 +4,7 @@ use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use super::relay::relay;
 use super::stream::Stream;
-use crate::balancer::Outcome;
+use crate::balancer::{Fault, Outcome};
 use crate::failover::Fallbacks;
 use crate::upstream::{Delivery, Lease, Upstream};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Optio
                 return Some((stream, lease));
             }
             Err(error) => {
-                lease.failed();
+                lease.failed(Fault::Connect);
                 tried.push(lease.id);
                 let next = upstream.retry(&tried, Delivery::NotSent).or_else(|| {
                     tried.clear();

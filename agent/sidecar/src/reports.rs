@@ -1,0 +1,58 @@
+//! Reports an upstream's results to the agent while one of its instances fails, so that other callers can avoid it too.
+
+use crate::agent::Retry;
+use crate::balancer::{Address, Results};
+use crate::proxy::Registry;
+use crate::upstream::Upstream;
+use http::Method;
+use lictor_mesh::{Agent, AgentError, Request};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_secs(1);
+/// In ticks: how often an unchanged report is repeated, and after how long results count half.
+const REPORT_INTERVAL: u64 = 5;
+const HALF_LIFE: u64 = 10;
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+const INSTANCES_MAX: usize = 200;
+
+/// Never returns. In the mesh, the local service is no upstream.
+pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool) {
+    let mut retry = Retry::new("the report of failing instances".to_owned());
+    // By upstream: the tick and the summary of its last report.
+    let mut sent = HashMap::new();
+    for tick in 1_u64.. {
+        agent.sleep(TICK).await;
+        sent.retain(|_, (last, _)| tick - *last < REPORT_INTERVAL);
+        let upstreams = registry.load_full();
+        for upstream in upstreams.iter().filter(|one| one.spec.datacenter.is_none() && one.is_in_mesh() == is_mesh) {
+            if tick % HALF_LIFE == 0 {
+                upstream.age_results();
+            }
+            let results = upstream.results();
+            let failing = results.iter().filter(|(_, results)| results.successes == 0).count();
+            let summary = (failing, results.len() > failing);
+            if failing == 0 || sent.get(&upstream.spec).is_some_and(|(_, last)| *last == summary) {
+                continue;
+            }
+            sent.insert(upstream.spec.clone(), (tick, summary));
+            match report(agent, upstream, &results).await {
+                Ok(()) => _ = retry.succeeded(None),
+                Err(error) => agent.sleep(retry.failed(error).max(RETRY_DELAY)).await,
+            }
+        }
+    }
+}
+
+async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), AgentError> {
+    let entry = |(address, Results { successes, failures, fault, .. }): &(Address, Results)| {
+        let reason = if *failures > 0 { fault.to_string() } else { String::new() };
+        json!({"Address": address.host, "Port": address.port, "Successes": successes, "Failures": failures, "Reason": reason})
+    };
+    let instances: Value = results.iter().take(INSTANCES_MAX).map(entry).collect();
+    let body = json!({"Service": upstream.current_spec().service, "Instances": instances});
+    let response = agent.send(Request::new(Method::PUT, "/v1/health/reports", "").json(&body)).await?;
+    // Agents of earlier releases take no reports.
+    if response.status == 404 { Ok(()) } else { response.success().map(drop) }
+}
