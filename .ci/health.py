@@ -2,13 +2,16 @@
 
 import contextlib
 import glob
+import http.client
 import http.server
 import json
 import os
+import random
 import re
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 import time
 import urllib.request
@@ -16,7 +19,7 @@ from pathlib import Path
 
 SERVERS, MONITORS, WORKERS = [11, 12, 13], [14, 15, 16], [21, 22, 23, 24, 25, 26]
 CLIENT, EXTERNAL, OUTSIDE = WORKERS[0], 90, 200
-agents, instances, statuses, requested = {}, {}, {}, set()
+agents, instances, statuses, faults, requested = {}, {}, {}, {}, set()
 
 
 def ip(host):
@@ -80,8 +83,19 @@ def kill(host):
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         requested.add(self.server.server_address[0])
+        if self.path.startswith("/work"):
+            return self.work()
         self.send_response(302 if self.path == "/away" else statuses.get(self.server.server_address[0], 200))
         self.send_header("Location", f"http://{ip(OUTSIDE)}:80/")
+        self.end_headers()
+
+    def work(self):
+        """A real request, which can fail although the check passes."""
+        fault = 500 if self.path == "/work/bad" else faults.get(self.server.server_address[0], 200)
+        if fault == "hang":
+            return time.sleep(5)
+        self.send_response(fault)
+        self.send_header("Content-Length", "0")
         self.end_headers()
 
     def log_message(self, *_):
@@ -199,6 +213,73 @@ def minimum():
     with dropped(f"ip daddr {ip(WORKERS[1])}-{ip(WORKERS[-1])}", f"meta skgid {WORKERS[1]}-{WORKERS[-1]}"):
         within(30, "vanished machines are not retained", lambda: counts() == {1})
     within(90, "they return", lambda: counts() == {6})
+
+
+@contextlib.contextmanager
+def calling(hosts, service, paths=("/work",)):
+    """A sidecar with the token of this service on each of these machines, and a client that gives up after a second."""
+
+    def call(port):
+        while not is_over.wait(0.05):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                urllib.request.urlopen(f"http://127.0.0.1:{port}{random.choice(paths)}", timeout=1).read()
+
+    is_over, sidecars = threading.Event(), []
+    for host in hosts:
+        flags = [f"-http-addr={ip(host)}:8500", f"-token={token_of(service)}", f"-http-upstream=web:{9100 + host}"]
+        sidecars.append(spawn(f"sidecar{host}", "lictor", "sidecar", *flags, group=100 + host))
+        threading.Thread(target=call, args=[9100 + host], daemon=True).start()
+    time.sleep(3)
+    yield
+    is_over.set()
+    for sidecar in sidecars:
+        assert sidecar.poll() is None
+        sidecar.kill()
+
+
+def callers():
+    def shown(*command):
+        flags = [f"-http-addr={ip(CLIENT)}:8500", f"-token={ROOT}"]
+        return subprocess.run(["lictor", *command[:1], *flags, *command[1:]], capture_output=True, text=True).stdout
+
+    def nothing_is_removed(what):
+        within(20, f"{what}: reported", lambda: api("health/reports"))
+        throughout(15, f"{what}: nothing is removed", lambda: len(resolve()) == 6)
+
+    def settle():
+        faults.clear()
+        within(40, "the reports expire", lambda: not api("health/reports") and len(resolve()) == 6)
+
+    erring, hanging, firewalled = WORKERS[3:]
+    configure({})
+    with calling(WORKERS[:3], "api"):
+        faults[ip(erring)] = 500
+        nothing_is_removed("without lictor-reporters")
+        for command in (["health"], ["health", "web"], ["troubles"], ["doctor"], ["doctor", "web"]):
+            assert f"web on n{erring} fails for 3 of 3 reporting nodes: status 500" in " ".join(shown(*command).split()), shown(*command)
+    configure({"lictor-reporters": "api", "lictor-probe": "true"})
+    with calling(WORKERS[:3], "other"):
+        nothing_is_removed("unlisted tokens")
+    settle()
+    with calling(WORKERS[:2], "api", ["/work", "/work/bad", "/work/bad"]):
+        nothing_is_removed("callers with bad requests")
+    settle()
+    with calling(WORKERS[:3], "api"):
+        with dropped(f"meta skgid {100 + WORKERS[0]} ip daddr {ip(WORKERS[2])}-{ip(WORKERS[-1])} tcp dport 80"):
+            nothing_is_removed("a caller with a broken network")
+        faults.update({ip(host): 500 for host in WORKERS})
+        nothing_is_removed("all instances fail")
+    settle()
+    session = api("session/create", {}, erring)["ID"]
+    with calling(WORKERS[:3], "api"):
+        faults.update({ip(erring): 500, ip(hanging): "hang"})
+        with dropped(f"meta skgid != {firewalled} ip daddr {ip(firewalled)} tcp dport 80-81"):
+            within(30, "instances that give 500, hang or are firewalled leave DNS", lambda: resolve() == {ip(host) for host in WORKERS[:3]})
+            assert "no response in time" in shown("health", "web") and api(f"session/info/{session}")
+        faults.clear()
+        within(70, "they return when repaired", lambda: len(resolve()) == 6)
+        throughout(20, "they stay", lambda: len(resolve()) == 6)
+    assert not api("health/reports") and "_callers" not in str(api("health/state/any"))
 
 
 def reachability():
@@ -352,5 +433,7 @@ def scale():
 
 run("lictor", "secure", "init", *(f"-server={ip(host)}" for host in SERVERS))
 ROOT = Path("secure/operator/management-token").read_text().strip()
-for step in set_up, minimum, reachability, databases, protocols, allow, scale:
-    step()
+set_up()
+for step in minimum, reachability, callers, databases, protocols, allow, scale:
+    if sys.argv[1:] in ([], [step.__name__]):
+        step()

@@ -1,4 +1,4 @@
-// The checks that monitors run, with each monitor's vote.
+// The checks that monitors run and the instances that callers report, with each vote.
 
 import { cachedQuery, versionOf } from '../api/queries.js';
 import { html } from '../dom.js';
@@ -22,7 +22,7 @@ export function voteSection(kind, name) {
     return null;
   }
   const shown = checks.toSorted((left, right) => concerns(right) - concerns(left)).slice(0, MAX_CHECKS);
-  return section('Votes of monitors', html('ul.cards', shown.map(checkItem)), overflowNote(checks, MAX_CHECKS));
+  return section('Votes of monitors and callers', html('ul.cards', shown.map(checkItem)), overflowNote(checks, MAX_CHECKS));
 }
 
 /** @param {MonitoredCheck} check */

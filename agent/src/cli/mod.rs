@@ -107,7 +107,12 @@ const VERBS: &[Verb] = &[
                 check::history,
             ),
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
-            Verb::Leaf("votes", "Shows the checks that monitors run, with their votes", votes::arguments, votes::run),
+            Verb::Leaf(
+                "votes",
+                "Shows the votes of monitors, and of callers on the instances that fail for them",
+                votes::arguments,
+                votes::run,
+            ),
         ],
     ),
     Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),

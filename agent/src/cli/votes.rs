@@ -1,10 +1,13 @@
-//! `check votes`: the checks that monitors run, with each monitor's vote.
+//! `check votes`: the checks that monitors run and the instances that callers report, with each vote.
 
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table;
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::http::reports;
+use lictor_api::http::wire::WireTrouble;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const PATH: &str = "/v1/health/votes";
@@ -52,11 +55,22 @@ impl Vote {
     }
 }
 
-/// Agents of earlier releases have none.
+/// Only those of monitors.
 pub(super) fn of_service(client: &Client, service: &str) -> Result<Vec<MonitoredCheck>, ClientError> {
-    client
-        .get(PATH, &[("service", service.to_owned())])
-        .or_else(|error| if error.is_not_found() { Ok(Vec::new()) } else { Err(error) })
+    let mut checks: Vec<MonitoredCheck> = list(client, PATH, Some(service))?;
+    checks.retain(|check| check.check_id.strip_prefix("_callers:") != Some(&check.service_id));
+    Ok(checks)
+}
+
+/// The instances that fail for callers, and are not removed.
+pub(super) fn reported(client: &Client, service: Option<&str>) -> Result<Vec<WireTrouble>, ClientError> {
+    list(client, reports::PATH, service)
+}
+
+/// Agents of earlier releases have none.
+fn list<T: DeserializeOwned>(client: &Client, path: &str, service: Option<&str>) -> Result<Vec<T>, ClientError> {
+    let query = Vec::from_iter(service.map(|name| ("service", name.to_owned())));
+    client.get(path, &query).or_else(|error| if error.is_not_found() { Ok(Vec::new()) } else { Err(error) })
 }
 
 pub(crate) fn arguments(command: Command) -> Command {

@@ -75,6 +75,21 @@ async fn register_is_found_and_says_goodbye() {
 }
 
 #[tokio::test]
+async fn report_names_the_instance_that_fails() {
+    let (cluster, agent) = one().await;
+    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    // The agent's own HTTP port is an instance that responds.
+    for (id, address, port) in [("gone", gone.ip().to_string(), gone.port()), ("alive", agent.ip.to_string(), 8500)] {
+        let service = json!({"ID": id, "Name": "web", "Address": address, "Port": port});
+        cluster.put(&agent, "/v1/agent/service/register", service.to_string()).await.unwrap();
+    }
+    passing(&cluster, &agent, "web", 2).await;
+    check(&output(example("report", Some(&agent), &["web"]), 1).await, &["reported 1 of 2 instances"]);
+    let troubles = cluster.get(&agent, "/v1/health/troubles").await.unwrap();
+    check(&troubles, &["gone on ", "fails for 1 of 1 reporting nodes: no connection (5 of 5 requests failed)"]);
+}
+
+#[tokio::test]
 async fn srv_lookup_spreads_over_those_that_answer() {
     let (cluster, agent) = one().await;
     let listeners = [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];

@@ -53,6 +53,7 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
                 let title = format!("{} is below its minimum", trouble.service);
                 report.add(Finding::critical(WireTrouble::BELOW_MINIMUM, &title, trouble.output, trouble.remedy));
             }
+            WireTrouble::SERVICE if trouble.condition == WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
             WireTrouble::SERVICE if down.contains(&trouble.service) => {}
             _ => checks += 1,
         }
@@ -119,6 +120,11 @@ fn unusable_services(client: &Client, report: &mut Report) -> BTreeSet<String> {
         selected.map(|one| one.service.to_lowercase()).collect()
     };
     &names(true) - &names(false)
+}
+
+pub(super) fn of_callers(trouble: WireTrouble) -> Finding {
+    let title = format!("An instance of {} fails for its callers", trouble.service);
+    Finding::warning(WireTrouble::CALLER_REPORTS, &title, trouble.output, trouble.remedy)
 }
 
 fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {

@@ -1,6 +1,6 @@
 //! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
 
-use super::agent::SERVICE_DOWN;
+use super::agent::{SERVICE_DOWN, of_callers};
 use super::dns::{self, Listener, Response};
 use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
@@ -136,7 +136,9 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
     let (related, others): (Vec<_>, Vec<_>) = machine
         .findings
         .into_iter()
-        .filter(|finding| finding.name != SERVICE_DOWN && !is_redundant(finding))
+        .filter(|finding| {
+            ![SERVICE_DOWN, WireTrouble::CALLER_REPORTS].contains(&&*finding.name) && !is_redundant(finding)
+        })
         .partition(matters);
     report.findings.extend(related);
     if !others.is_empty() {
@@ -189,6 +191,10 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
     }
     if catalog.as_ref().is_some_and(|catalog| catalog.has_leader && !catalog.instances.is_empty()) {
         examine_votes(client, name, &mut report);
+        match votes::reported(client, Some(name)) {
+            Ok(troubles) => report.findings.extend(troubles.into_iter().take(LISTED_MAX).map(of_callers)),
+            Err(error) => report.unexamined(format!("The reports of callers: {error}")),
+        }
     }
     resolve(name, dns, catalog.as_ref(), &mut report);
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);

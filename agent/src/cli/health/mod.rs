@@ -136,6 +136,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         Ok(Report {
             selection: &selection,
             votes: selection.votes(&client, &instances),
+            reported: votes::reported(&client, selection.service.as_deref())
+                .inspect_err(|error| watch::warn(&format!("Warning: cannot read the reports of callers: {error}")))
+                .unwrap_or_default(),
             instances,
             is_complete: !is_filtered,
         }

@@ -6,6 +6,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::table::{self, Tone};
 use crate::cli::verb::Output;
 use crate::cli::votes::MonitoredCheck;
+use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::model::folded;
 use serde::Serialize;
 use serde_json::json;
@@ -19,6 +20,8 @@ pub(super) struct Report<'a> {
     pub(super) selection: &'a Selection,
     pub(super) instances: Vec<Instance>,
     pub(super) votes: Vec<MonitoredCheck>,
+    /// The instances that fail for callers, and are not removed.
+    pub(super) reported: Vec<WireTrouble>,
     /// Whether it is certain that ACLs hide no instance.
     pub(super) is_complete: bool,
 }
@@ -37,22 +40,32 @@ struct Counts<'a> {
 impl Report<'_> {
     pub(super) fn render(&self, format: Format, bold: bool) -> Output {
         let output = match (format, &self.selection.service) {
-            (Format::Json, Some(_)) => {
-                let mut report = json!({"Complete": self.is_complete, "Instances": self.instances});
+            (Format::Json, service) => {
+                let mut report = match service {
+                    Some(_) => json!({"Complete": self.is_complete, "Instances": self.instances}),
+                    None => json!({"Complete": self.is_complete, "Services": self.counts()}),
+                };
                 if !self.votes.is_empty() {
                     report["Votes"] = json!(self.votes);
                 }
+                if !self.reported.is_empty() {
+                    report["Reports"] = json!(self.reported);
+                }
                 format::json(&report)
             }
-            (Format::Json, None) => format::json(&json!({"Complete": self.is_complete, "Services": self.counts()})),
             (Format::Pretty, _) if self.instances.is_empty() => {
                 Output::line(if self.is_complete { "No instance matches" } else { "No visible instance matches" })
             }
-            (Format::Pretty, Some(_)) => Output::table(self.instance_table(bold)),
-            (Format::Pretty, None) => Output::table(self.service_table(bold)),
+            (Format::Pretty, Some(_)) => Output::table(self.instance_table(bold) + &self.reports()),
+            (Format::Pretty, None) => Output::table(self.service_table(bold) + &self.reports()),
         };
         let stderr = if self.is_complete { "" } else { INCOMPLETE };
         Output { code: self.exit_code(), stderr: stderr.to_owned(), ..output }
+    }
+
+    fn reports(&self) -> String {
+        let lines: String = self.reported.iter().map(|trouble| table::printable(&trouble.output) + "\n").collect();
+        if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
     fn exit_code(&self) -> u8 {
