@@ -11,35 +11,35 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_secs(1);
-/// In ticks: how often an unchanged report is repeated, and after how long results count half.
-const REPORT_INTERVAL: u64 = 5;
-const HALF_LIFE: u64 = 10;
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// In ticks: how often a report is repeated unless it changes, and after how long results count half.
+const INTERVAL: u64 = 5;
 const INSTANCES_MAX: usize = 200;
 
 /// Never returns. In the mesh, the local service is no upstream.
 pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool) {
     let mut retry = Retry::new("the report of failing instances".to_owned());
-    // By upstream: the tick and the summary of its last report.
+    // By upstream: the tick of its last report, and the summary of that if it was accepted.
     let mut sent = HashMap::new();
     for tick in 1_u64.. {
         agent.sleep(TICK).await;
-        sent.retain(|_, (last, _)| tick - *last < REPORT_INTERVAL);
+        sent.retain(|_, (last, _)| tick - *last < INTERVAL);
         let upstreams = registry.load_full();
         for upstream in upstreams.iter().filter(|one| one.spec.datacenter.is_none() && one.is_in_mesh() == is_mesh) {
-            if tick % HALF_LIFE == 0 {
+            if tick % INTERVAL == 0 {
                 upstream.age_results();
             }
             let results = upstream.results();
             let failing = results.iter().filter(|(_, results)| results.successes == 0).count();
             let summary = (failing, results.len() > failing);
-            if failing == 0 || sent.get(&upstream.spec).is_some_and(|(_, last)| *last == summary) {
+            let is_sent = |(_, last): &(u64, Option<_>)| last.is_none_or(|last| last == summary);
+            if failing == 0 || sent.get(&upstream.spec).is_some_and(is_sent) {
                 continue;
             }
-            sent.insert(upstream.spec.clone(), (tick, summary));
-            match report(agent, upstream, &results).await {
+            let result = report(agent, upstream, &results).await;
+            sent.insert(upstream.spec.clone(), (tick, result.is_ok().then_some(summary)));
+            match result {
                 Ok(()) => _ = retry.succeeded(None),
-                Err(error) => agent.sleep(retry.failed(error).max(RETRY_DELAY)).await,
+                Err(error) => _ = retry.failed(error),
             }
         }
     }

@@ -68,8 +68,12 @@ impl Store {
         difference(active / INSTANCES_PER_REMOVAL, removed).min(difference(passing, minimum))
     }
 
+    pub fn is_critical(&self, instance: &Service) -> bool {
+        self.status_of(instance) == Status::Critical
+    }
+
     /// Whether reports may remove this instance now.
-    pub fn is_removable(&self, instance: &Service) -> bool {
-        self.status_of(instance) != Status::Critical && self.removals_left(instance) > 0
+    pub(crate) fn is_removable(&self, instance: &Service) -> bool {
+        !self.is_critical(instance) && self.removals_left(instance) > 0
     }
 }

@@ -277,7 +277,8 @@ impl Store {
         }
         // Some clients register a service first and its checks later. The time without checks must not count as having
         // passed.
-        if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !check.is_verdict()) {
+        let is_verdict = if self.feature_level >= LIVENESS_LEVEL { Check::is_verdict } else { Check::is_reachability };
+        if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !is_verdict(check)) {
             row.has_passed &= has_returned;
         }
         if state == State::Passing && !row.has_passed {

@@ -14,10 +14,10 @@ use crate::state::monitoring::{Reporter, Tally};
 use crate::state::signal::Signal;
 use crate::wan::ORIGIN;
 use lictor_catalog::acl::{Access, Noting, Resource};
-use lictor_catalog::model::folded;
-use lictor_catalog::{Authorizer as _, Check, Store};
+use lictor_catalog::{Authorizer as _, Check, Service, Store};
 use lictor_core::unserved::Unserved;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const LISTED_MAX: usize = 200;
 
@@ -45,10 +45,11 @@ pub(super) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
         }
         let reporter = Reporter { node, token: accessor(&caller.who), permissions: &caller.may };
         let mut tally = tally();
-        if tally.callers.is_empty() {
+        let was_idle = tally.callers.is_empty();
+        let result = tally.callers.receive(&view.store, &reporter, &report, host.now());
+        if was_idle && !tally.callers.is_empty() {
             tally.signal = Signal::default();
         }
-        let result = tally.callers.receive(&view.store, &reporter, &report, host.now());
         result.map_err(|error| Reply::text(429, error.to_string()))
     };
     Attempt::Done(record().err().unwrap_or_else(|| Reply::empty(200)))
@@ -58,22 +59,31 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
     let permissions = Noting::new(&caller.may);
     let selected: Option<BTreeSet<_>> =
         call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
+    let is_selected = |check: &Check| {
+        selected.as_ref().is_none_or(|names| names.contains(&check.service_name.folded()))
+            && permissions.service_read(&check.service_name)
+            && permissions.node_read(&check.node)
+    };
     let mut sizes = BTreeMap::new();
     let trouble = |(check, description): (&Check, String)| {
+        let name = check.service_name.folded();
+        let is_peer = |peer: &&Arc<Service>| peer.name.folded() == name && caller.may.node_read(&peer.node);
+        let size = *sizes.entry(name.clone()).or_insert_with(|| store.endpoints_of(&name).filter(is_peer).count());
         let instance = store.service(&check.node, &check.service_id)?;
-        let name = instance.name.folded();
-        let is_shown = selected.as_ref().is_none_or(|names| names.contains(&name))
-            && permissions.service_read(&instance.name)
-            && permissions.node_read(&instance.node);
-        let node = store.node(&instance.node).filter(|_| is_shown)?;
-        let peers = || store.endpoints_of(&name).filter(|peer| folded(&peer.name) == *name);
-        let size = *sizes
-            .entry(name.clone())
-            .or_insert_with(|| peers().filter(|peer| caller.may.node_read(&peer.node)).count());
-        Some(WireTrouble::of_callers(node, instance, size, &description))
+        Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
-    let mut troubles = Vec::from_iter(tally.callers.failures().filter_map(trouble).take(LISTED_MAX));
+    let mut failures = tally.callers.failures(is_selected);
+    let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
     troubles.sort_by(|one, other| (&one.service, &one.instances).cmp(&(&other.service, &other.instances)));
+    if failures.next().is_some() {
+        let output = format!("More than {LISTED_MAX} instances fail for their callers.");
+        troubles.push(WireTrouble::of_visibility(
+            "more-reports",
+            "Reports incomplete",
+            output,
+            "Run `lictor check votes`.",
+        ));
+    }
     let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
     if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }

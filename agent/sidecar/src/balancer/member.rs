@@ -18,7 +18,7 @@ const FAILURE_LIMIT: u32 = 5;
 const HANG_WEIGHT: u32 = 2;
 /// The share of a new sample in the error rate.
 const ERROR_SMOOTHING: f64 = 0.0625;
-const FIRST_EJECTION: Duration = Duration::from_secs(5);
+pub(super) const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
 /// The share of its weight with which an instance begins to ramp up.
 const RAMP_START: f64 = 0.1;
@@ -43,7 +43,7 @@ pub(super) struct Member<T> {
     failures: u32,
     failed_at: Instant,
     /// When its failures last reached the limit.
-    outlier_at: Instant,
+    pub(super) outlier_at: Instant,
     pub(super) results: Results,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
@@ -120,9 +120,6 @@ impl<T> Member<T> {
             Outcome::Failure(_) => {
                 self.failures = self.failures.saturating_add(1);
                 self.failed_at = now;
-                if self.failures == FAILURE_LIMIT {
-                    self.outlier_at = now;
-                }
             }
             Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
             Outcome::Abandoned(_) | Outcome::Stalled(_) => {}

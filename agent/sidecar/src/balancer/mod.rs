@@ -17,7 +17,7 @@ pub(crate) use results::{Fault, Results};
 
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use member::Member;
+use member::{FIRST_EJECTION, Member};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -163,6 +163,7 @@ impl<T> Balancer<T> {
             Outcome::Stalled(_) => return false,
             _ => {}
         }
+        let was_outlier = self.members[position].is_outlier();
         self.members[position].observe(now, outcome);
         match (outcome, self.usual_latency) {
             (Outcome::Success(latency) | Outcome::Started(latency), usual) => {
@@ -184,7 +185,14 @@ impl<T> Balancer<T> {
             _ => {}
         }
         self.members[position].results.count(now, outcome);
-        let eject = self.members[position].is_outlier() && self.ejected(now) < self.ejection_limit();
+        let is_outlier = self.members[position].is_outlier();
+        if is_outlier && !was_outlier {
+            self.members[position].outlier_at = now;
+            for Member { results, .. } in &mut self.members {
+                results.failures_at_onset = results.failures;
+            }
+        }
+        let eject = is_outlier && self.ejected(now) < self.ejection_limit();
         if eject {
             self.members[position].eject(now);
             self.invalidate();
@@ -213,10 +221,14 @@ impl<T> Balancer<T> {
             return Vec::new();
         };
         let entry = |member: &Member<T>| {
-            let Results { successes, failures, succeeded_at, .. } = member.results;
+            let Results { successes, mut failures, succeeded_at, failures_at_onset, .. } = member.results;
+            // A brief outage of all instances is soon forgotten at the others, but not at one that it has ejected.
+            if now.since(since) < FIRST_EJECTION {
+                failures = failures.max(failures_at_onset);
+            }
             let results = match member.failing_since(now) {
                 Some(_) => Results { successes: 0, failures: failures.max(1), ..member.results },
-                None if succeeded_at > since => Results { successes: successes.max(1), ..member.results },
+                None if succeeded_at > since => Results { successes: successes.max(1), failures, ..member.results },
                 None => return None,
             };
             Some((member.instance.address.clone(), results))

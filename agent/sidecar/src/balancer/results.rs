@@ -3,6 +3,9 @@
 use super::Outcome;
 use lictor_base::time::Instant;
 
+/// Results count half at this number, so that much earlier traffic does not hide new failures.
+const WINDOW: u32 = 40;
+
 /// How an attempt has failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
@@ -26,17 +29,22 @@ pub(crate) struct Results {
     /// Of the last failure.
     pub(crate) fault: Fault,
     pub(super) succeeded_at: Instant,
+    /// Its failures when an instance last became an outlier.
+    pub(super) failures_at_onset: u32,
 }
 
 impl Results {
     pub(super) const fn count(&mut self, now: Instant, outcome: Outcome) {
+        if self.successes + self.failures >= WINDOW {
+            self.halve();
+        }
         match outcome {
             Outcome::Success(_) | Outcome::Started(_) => {
-                self.successes = self.successes.saturating_add(1);
+                self.successes += 1;
                 self.succeeded_at = now;
             }
             Outcome::Failure(fault) => {
-                self.failures = self.failures.saturating_add(1);
+                self.failures += 1;
                 self.fault = fault;
             }
             // A stream was counted at its start, and the others do not show whether the instance serves.

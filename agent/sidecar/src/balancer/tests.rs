@@ -249,3 +249,17 @@ fn results_name_the_failing_instances_and_only_later_successes() {
         assert_eq!(summary(&simulation), []);
     }
 }
+
+#[test]
+fn results_show_a_brief_outage_of_all_instances_for_as_long_as_it_has_ejected_one() {
+    for seed in SEEDS {
+        let mut simulation = Simulation::new(seed, (0..6).map(instance));
+        simulation.run(1000, 10, |_| Some(MS));
+        simulation.run(30, 1, |_| None);
+        simulation.run(1000, 2, |_| Some(MS));
+        let results = simulation.balancer.results(simulation.now);
+        let served = results.iter().map(|(_, results)| results).filter(|results| results.successes > 0);
+        let (successes, failures) = served.fold((0, 0), |sums, one| (sums.0 + one.successes, sums.1 + one.failures));
+        assert!(successes > 0 && failures * 20 > successes + failures, "seed {seed}: {results:?}");
+    }
+}

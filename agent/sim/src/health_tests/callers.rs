@@ -71,7 +71,7 @@ fn only_a_majority_of_served_and_listed_callers_removes_and_only_a_third() {
         let often: fn(usize) -> u32 = |node| last_fails(node).max(3);
         let innocent: [Caller; 8] = [
             (0, "db", everywhere),
-            (3, "db", everywhere),
+            (3, "db", |node| if node == 3 { 0 } else { 10 }),
             (4, "db", often),
             (5, "db", often),
             (6, "web", last_fails),

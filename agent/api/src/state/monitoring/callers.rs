@@ -78,10 +78,10 @@ impl InstanceResults {
     }
 }
 
-/// Whether the caller's own network and requests work. The better half of the other instances decides: the best alone
-/// may have been lucky, and the worst may be failing too.
-fn is_served(results: &[&InstanceResults]) -> bool {
-    let mut others = Vec::from_iter(results.iter().filter(|one| !one.has_failed()));
+/// Whether the caller's own network and requests work. The better half of the instances that do not fail decides: the
+/// best alone may have been lucky, and the worst may be beginning to fail too.
+fn is_served<'a>(results: impl Iterator<Item = &'a InstanceResults>) -> bool {
+    let mut others = Vec::from_iter(results.filter(|one| !one.has_failed()));
     others.sort_by_key(|one| u64::from(one.failures) * 1000 / one.requests());
     others.truncate(others.len().div_ceil(2));
     let failures: u64 = others.iter().map(|one| u64::from(one.failures)).sum();
@@ -112,12 +112,22 @@ impl Callers {
             let ports = instance.extension.ports.iter().map(|port| port.port);
             [instance.port].into_iter().chain(ports).find_map(|port| by_address.get(&(host, port)).copied())
         };
-        let (instances, results): (Vec<_>, Vec<_>) =
-            store.endpoints_of(&report.service).filter_map(|instance| Some((instance, results_of(instance)?))).unzip();
-        self.make_room(reporter.token)?;
-        let reached = is_served(&results).then_some(now);
-        for (instance, results) in instances.into_iter().zip(results) {
+        let endpoints = store.endpoints_of(&report.service);
+        let reported = Vec::from_iter(endpoints.filter_map(|instance| Some((instance, results_of(instance)?))));
+        let is_local = |instance: &Service| instance.node.folded() == reporter.node;
+        // An instance on the caller's own node does not show that its network works.
+        let is_served_remotely =
+            is_served(reported.iter().filter(|(one, _)| !is_local(one)).map(|(_, results)| *results));
+        let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
+        let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
+        for (instance, results) in reported {
             let Some(target) = store.caller_target(instance) else { continue };
+            // A passing vote matters only once another is critical.
+            let is_suspected = || self.instances.get(&target.id()).is_some_and(ReportedInstance::is_suspected);
+            if !(results.has_failed() || has_spare_room || is_suspected()) {
+                continue;
+            }
+            let reached = if is_local(instance) { is_served_anywhere } else { is_served_remotely }.then_some(now);
             let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
             let vote = ReceivedVote {
                 finding: results.finding(),
@@ -144,11 +154,12 @@ impl Callers {
         })
     }
 
-    /// At the limit, the token with the most votes loses them, or must wait.
-    fn make_room(&mut self, token: Option<Uuid>) -> Result<(), TooManyVotes> {
-        let is_full = self.charges.values().sum::<usize>() >= VOTES_MAX;
-        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count).filter(|_| is_full) else {
-            return Ok(());
+    /// At the limit, the token with the most votes loses them, or must wait. Returns the number of votes before that.
+    fn make_room(&mut self, token: Option<Uuid>) -> Result<usize, TooManyVotes> {
+        let total = self.charges.values().sum();
+        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count).filter(|_| total >= VOTES_MAX)
+        else {
+            return Ok(total);
         };
         if largest == token {
             return Err(TooManyVotes);
@@ -157,7 +168,7 @@ impl Callers {
         for instance in self.instances.values_mut() {
             instance.poll.ballots.retain(|ballot| ballot.vote.as_ref().is_some_and(|vote| vote.token != largest));
         }
-        Ok(())
+        Ok(total)
     }
 
     /// Drops what has expired, and returns the next verdicts: at most one for each service, since they affect each other.
@@ -187,7 +198,15 @@ impl Callers {
             let Some(instance) = store.service(&check.node, &check.service_id) else { continue };
             let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
             let Some(decision) = reported.decide(store, instance, left, now) else { continue };
-            if (is_ready || decision == Decision::Unknown) && decided.insert(instance.name.folded()) {
+            let is_due = store.feature_level() >= LIVENESS_LEVEL && (is_ready || decision == Decision::Unknown);
+            if is_due && decided.insert(instance.name.folded()) {
+                let check = reported.poll.name();
+                match &decision {
+                    Decision::Status(_, output) => {
+                        tracing::warn!(?check, ?output, "removing an instance for its callers")
+                    }
+                    _ => tracing::info!(?check, "ending the removal of an instance for its callers"),
+                }
                 verdicts.push(reported.poll.target.verdict(decision));
             }
         }
@@ -200,17 +219,22 @@ impl Callers {
         self.instances.values().filter(|instance| instance.is_suspected()).map(|one| (&one.poll, one.obstacle))
     }
 
-    /// The instances that fail for a caller and are not removed, each with a description.
-    pub(crate) fn failures(&self) -> impl Iterator<Item = (&Check, String)> {
-        self.instances.values().filter(|one| one.is_suspected() && one.poll.target.status().is_none()).map(|one| {
+    /// The selected instances that fail for a caller and are not removed, each with a description. Of those whose callers
+    /// fail everywhere, one stands for its service.
+    pub(crate) fn failures(&self, is_selected: impl Fn(&Check) -> bool) -> impl Iterator<Item = (&Check, String)> {
+        let mut services = BTreeSet::new();
+        let listed = self.instances.values().filter(move |one| {
+            let check = one.poll.target.check();
+            one.is_suspected()
+                && one.poll.target.status().is_none()
+                && is_selected(check)
+                && (one.fails_a_served_caller() || services.insert(check.service_name.folded()))
+        });
+        listed.map(|one| {
             let votes = one.poll.ballots.iter().flat_map(|ballot| &ballot.vote);
             let description = describe(votes.clone().filter(|vote| is_failure(vote)), votes.count());
-            let text = if one.obstacle.is_empty() {
-                description
-            } else {
-                format!("{description}; it stays, as {}", one.obstacle)
-            };
-            (one.poll.target.check(), text)
+            let obstacle = if one.obstacle.is_empty() { "" } else { "; it stays, as " };
+            (one.poll.target.check(), format!("{description}{obstacle}{}", one.obstacle))
         })
     }
 }
@@ -244,12 +268,21 @@ impl ReportedInstance {
             || self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(is_failure)
     }
 
+    fn fails_a_served_caller(&self) -> bool {
+        self.poll.ballots.iter().any(|ballot| ballot.reached.is_some() && ballot.vote.as_ref().is_some_and(is_failure))
+    }
+
     /// Follows the catalog, and returns whether anything is left to remember.
     fn refresh(&mut self, store: &Store, now: Instant) -> bool {
         if self.is_suspected() {
             let check = self.poll.target.check();
-            let target = store.service(&check.node, &check.service_id).and_then(|one| store.caller_target(one));
-            let Some(target) = target.filter(|target| target.id() == self.poll.target.id()) else { return false };
+            let Some(instance) = store.service(&check.node, &check.service_id) else { return false };
+            let target = store.caller_target(instance).filter(|target| target.id() == self.poll.target.id());
+            let Some(target) = target else { return false };
+            // The votes say nothing about an instance that has restarted since.
+            if target.status().is_none() && store.is_critical(instance) {
+                self.poll.ballots.clear();
+            }
             self.poll.target = target;
         }
         let recent = self.removal.filter(|(end, _)| now.since(*end) < LONGEST_REMOVAL);
@@ -281,21 +314,18 @@ impl ReportedInstance {
             let is_over = self.removal.is_none_or(|(end, _)| now >= end) || removals_left() < 0;
             return is_over.then_some(Decision::Unknown);
         }
-        let ballots = &self.poll.ballots;
-        let failures =
-            || ballots.iter().filter(|ballot| self.poll.choice(ballot, now) == Choice::Status(Status::Critical));
-        let majority = (failures().count() >= VOTERS_MIN).then(|| self.poll.majority(now)).flatten();
-        let obstacle = match majority {
+        let choices = self.poll.ballots.iter().map(|ballot| self.poll.choice(ballot, now));
+        let voters = choices.filter(|choice| matches!(choice, Choice::Status(_))).count();
+        let majority = self.poll.majority(now).filter(|(choice, _)| *choice == Choice::Status(Status::Critical));
+        let obstacle = match majority.filter(|_| voters >= VOTERS_MIN) {
+            _ if !self.fails_a_served_caller() => "these callers succeed at no other instance",
             _ if store.reporters_of(instance).next().is_none() => "the service has no lictor-reporters",
             _ if store.feature_level() < LIVENESS_LEVEL => "the upgrade of the servers has not finished",
-            Some((Choice::Status(Status::Critical), _)) if removals_left() <= 0 => {
-                "the service would lose more than a third, or fall below its minimum"
+            None => "a removal needs a majority of at least two listed nodes",
+            Some(_) if removals_left() <= 0 => "the service would lose more than a third, or fall below its minimum",
+            Some((_, votes)) => {
+                return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, voters))));
             }
-            Some((Choice::Status(Status::Critical), votes)) if store.is_removable(instance) => {
-                return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, ballots.len()))));
-            }
-            Some((Choice::Status(Status::Critical), _)) => "another check is critical already",
-            _ => "a removal needs a majority of at least two listed nodes that succeed at other instances",
         };
         self.obstacle = obstacle;
         None

@@ -131,7 +131,8 @@ impl Poll {
         };
         let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(counts);
         let wins = |choice: &Choice| 2 * choices.clone().filter(|one| one == choice).count() > choices.clone().count();
-        let choice = choices.clone().find(wins).filter(|choice| *choice != Choice::Pending)?;
+        let statuses = [Status::Passing, Status::Warning, Status::Critical].map(Choice::Status);
+        let choice = statuses.into_iter().chain([Choice::Ignored]).find(wins)?;
         Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
     }
 
