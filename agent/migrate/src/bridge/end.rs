@@ -18,7 +18,7 @@ pub(super) async fn watch<H: Host>(context: &Context<'_, H>, index: Index) -> Re
     let (found, _) = join(later_use::find(context, &lictor, index), renew_sessions(context, index)).await;
     match found {
         // The operator is expected to stop Consul.
-        Err(ConsulError::Unreachable(_)) => {}
+        Err(ConsulError::Unreachable(_) | ConsulError::Status(500, ..)) => {}
         found => context.report("later use", found.map_err(Into::into)),
     }
     sleep(context.host, RENEWAL_INTERVAL).await;

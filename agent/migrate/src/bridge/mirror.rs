@@ -145,7 +145,7 @@ impl Mirror {
             });
             !writes.is_empty()
         });
-        self.arrivals.separate(&mut plan, &consul.store, &lictor.store, started);
+        self.arrivals.separate(&mut plan, consul, &lictor.store, started);
         let Plan { actions, machines, mut problems } = plan;
         let (accepted, errors) = execute(context, actions).await;
         self.accepted.extend(accepted.iter().filter_map(|write| digest(write, &consul.store)));

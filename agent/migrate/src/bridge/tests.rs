@@ -52,7 +52,7 @@ impl Fleet {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
             let mut plan = self.planner.plan(&self.consul, &self.lictor, self.now, self.is_confirmed);
-            self.arrivals.separate(&mut plan, &self.consul.store, &self.lictor.store, self.now);
+            self.arrivals.separate(&mut plan, &self.consul, &self.lictor.store, self.now);
             self.machines = plan.machines;
             self.problems = plan.problems;
             for (cluster, name, action) in plan.actions {
@@ -104,6 +104,24 @@ fn a_machine_has_moved_once_its_mirror_has_settled() {
     assert_eq!((fleet.machines.lictor.len(), fleet.consul.status("own")), (1, Some(Status::Passing)));
     fleet.lictor.join("a", Status::Critical, "");
     assert_eq!((fleet.run(1), fleet.machines.lictor.len()), (1, 1));
+}
+
+#[test]
+fn a_machine_whose_services_have_not_come_with_it_is_a_problem() {
+    let mut fleet = Fleet::default();
+    fleet.consul.join("a", Status::Passing, "");
+    fleet.run(5);
+    fleet.consul.leave("a");
+    fleet.run(1);
+    fleet.lictor.join("a", Status::Passing, "");
+    fleet.lictor.apply(Command::Deregister(Deregister::Service("a".into(), "web".into())));
+    for (seconds, problems) in [(20, 0), (20, 1)] {
+        fleet.run(seconds);
+        assert_eq!((fleet.machines.moving.len(), fleet.problems.len()), (1, problems));
+    }
+    fleet.lictor.join("a", Status::Passing, "");
+    fleet.run(4);
+    assert_eq!((fleet.machines.lictor.len(), fleet.problems.len()), (1, 0));
 }
 
 #[test]

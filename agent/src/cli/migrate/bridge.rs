@@ -44,6 +44,9 @@ fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
     let stored =
         flag_value(matches, "from-token-file").map(|path| client::read_token("-from-token-file", path.as_ref()));
     if let Some(token) = stored.transpose()?.or_else(|| flag_value(matches, "from-token")) {
+        if token.is_empty() {
+            return Err(CommandError::Usage("The token of -from-token or -from-token-file is empty".to_owned()));
+        }
         connection.token = token;
     }
     let client = environment.client(matches)?;
